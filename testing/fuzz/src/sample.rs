@@ -224,6 +224,7 @@ fn put_reversal(
         expires_ms: header.time_ms,
         authority: Hash::ZERO,
         token_record: Hash::ZERO,
+        replaces: Hash::ZERO,
         status: ActionStatus::Done,
     };
     let reversal = ReversalRecord {

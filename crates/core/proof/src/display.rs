@@ -370,8 +370,8 @@ impl Display for ActionLine<'_> {
                 let (target, payments) = (FreezeTargetLine(*target, *token), payments(*direction));
                 write!(f, "freeze {payments} of {target}{}", until(*until_ms))
             }
-            AdminAction::Unfreeze { token, target } => {
-                write!(f, "unfreeze {}", FreezeTargetLine(*target, *token))
+            AdminAction::Unfreeze { token, target, freeze } => {
+                write!(f, "lift freeze {freeze} of {}", FreezeTargetLine(*target, *token))
             }
             AdminAction::SetTerms { token, wallet, .. } => {
                 write!(f, "set the terms of wallet {wallet} in token {token}")
@@ -454,15 +454,16 @@ fn write_terms(f: &mut Formatter<'_>, terms: &TermsRecord) -> fmt::Result {
 }
 
 fn write_freeze(f: &mut Formatter<'_>, record: &FreezeRecord) -> fmt::Result {
-    let (target, reason) =
-        (FreezeTargetLine(record.target, record.token), ReasonLine(&record.reason));
-    match record.freeze {
-        Some(Freeze { direction, until_ms }) => {
-            let until = until(until_ms);
-            write!(f, "{} of {target} frozen{until}, for {reason}", payments(direction))
-        }
-        None => write!(f, "{target} no longer frozen, for {reason}"),
+    let target = FreezeTargetLine(record.target, record.token);
+    if record.freezes.is_empty() {
+        return write!(f, "{target} no longer frozen");
     }
+    for (index, Freeze { action, direction, until_ms }) in record.freezes.iter().enumerate() {
+        let separator = if index == 0 { "" } else { "; " };
+        let (payments, until) = (payments(*direction), until(*until_ms));
+        write!(f, "{separator}{payments} of {target} frozen{until}, by action {action}")?;
+    }
+    Ok(())
 }
 
 fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result {

@@ -140,6 +140,8 @@ pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 pub const TAG_PARTITION: Tag = Tag(b"kanjo/part/1\0\0\0\0");
 /// The trial balance to which the close of a period commits.
 pub const TAG_TRIAL_BALANCE: Tag = Tag(b"kanjo/trial/1\0\0\0");
+/// Digest of what an administrative action replaces.
+pub const TAG_REPLACED: Tag = Tag(b"kanjo/replaced/1");
 
 /// RFC 6962 root of the empty tree: SHA-256 of the empty string.
 pub const EMPTY_ROOT: Hash = Hash([

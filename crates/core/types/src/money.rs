@@ -10,7 +10,7 @@ use crate::field::{
     FieldResult, ValidationError, ValidationResult, check_payment, check_positive, check_reference,
 };
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
-use crate::id::{ClaimId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::id::{ActionId, ClaimId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
 use crate::posting::{NumberedPosting, Posting, PostingKind};
@@ -28,6 +28,9 @@ pub const LEGS_MAX: usize = 64;
 pub const CHAIN_MAX: usize = 64;
 /// Maximum number of increases, decreases, extensions and captures after which a hold stays open.
 pub const HOLD_CHANGES_MAX: u8 = 64;
+/// Maximum number of freezes in force on one target. The last must be indefinite and block both
+/// directions, so a target that can take no further freeze is completely frozen.
+pub const FREEZES_MAX: usize = 32;
 /// Maximum number of holders of a role or guardians of a user.
 pub const HOLDERS_MAX: usize = 16;
 /// Maximum number of roles granted when a token is created.
@@ -398,6 +401,12 @@ impl Direction {
     pub fn stops_outgoing(self) -> bool {
         matches!(self, Self::Outgoing | Self::Both)
     }
+
+    /// Returns the payments that either of two directions blocks.
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        if self == other { self } else { Self::Both }
+    }
 }
 
 /// The justification of an administrative action.
@@ -406,8 +415,8 @@ impl Direction {
 pub struct Reason {
     /// 1 to 16 characters of `A`-`Z`, `0`-`9`, `_`, such as `COURT_ORDER`.
     pub code: String,
-    /// A case number or similar, of at most 64 bytes. It is public and permanent, so it must not
-    /// contain personal data.
+    /// A case number or similar, of at most 64 bytes. It is permanent, so it must not contain
+    /// personal data.
     #[serde(default)]
     pub reference: String,
 }
@@ -467,7 +476,7 @@ pub enum AdminAction {
         /// The amount.
         amount: Amount,
     },
-    /// Freezes a wallet, a user or the token. Requires the freezer role.
+    /// Freezes a wallet, a user or the token, beside its other freezes. Requires the freezer role.
     Freeze {
         /// The token.
         token: TokenId,
@@ -479,15 +488,17 @@ pub enum AdminAction {
         #[serde(default)]
         until_ms: Option<u64>,
     },
-    /// Lifts a freeze. Requires the freezer role.
+    /// Lifts one freeze, and leaves the others of its target in force. Requires the freezer role.
     Unfreeze {
         /// The token.
         token: TokenId,
         /// The target to unfreeze.
         target: FreezeTarget,
+        /// The action that imposed the freeze.
+        freeze: ActionId,
     },
-    /// Sets the terms of one wallet. Requires the approver role, and to raise the credit limit also
-    /// the issuer role.
+    /// Replaces all terms of one wallet. Requires the approver role, and to raise the credit limit
+    /// also the issuer role.
     SetTerms {
         /// The token.
         token: TokenId,
@@ -496,13 +507,10 @@ pub enum AdminAction {
         /// Whether the wallet may receive payments if the token has an allow-list.
         approved: bool,
         /// The wallet's class, below [`CLASSES_MAX`].
-        #[serde(default)]
         class: u8,
         /// Credit limit: the maximum overdraft.
-        #[serde(default)]
         credit: Amount,
         /// Minimum balance that must remain in the wallet.
-        #[serde(default)]
         floor: Amount,
     },
     /// Returns payments to their payers. The operation must carry the inclusion proofs of their
@@ -557,7 +565,7 @@ pub enum AdminAction {
         /// The header hash that the auditor found.
         header: Hash,
     },
-    /// Takes an amount from a wallet, and releases the wallet's holds if its balance is too small.
+    /// Takes an amount from a wallet, and from its holds as far as its balance is too small.
     /// Requires the reverser role and a seizable token.
     Seize {
         /// The token.
@@ -687,7 +695,7 @@ impl AdminAction {
     /// Returns the roles whose decisions the action could undo. It needs as many approvals as each
     /// of them, so that a single governor cannot remove a maker-checker rule.
     ///
-    /// A new policy can lift every freeze or the allow list, and new governors can do anything.
+    /// A new policy can end freezing or the allow list, and new governors can do anything.
     #[must_use]
     pub fn affected_roles(&self) -> &[Role] {
         match self {

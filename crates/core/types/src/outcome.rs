@@ -9,7 +9,8 @@
 //! first failing operation determines the result. Within an operation, the order of checks is:
 //! existence of the referenced objects, authorization, policy, times and states, freezes, approval,
 //! claims, limits, funds, and the receiver's balance limit (`docs/concepts/transactions.md`). The
-//! balance limit of a user who did not sign is reported only if nothing else fails.
+//! balance limit of a user who did not sign, and `wallet_unavailable`, are reported only if nothing
+//! else fails.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -97,7 +98,8 @@ codes! {
         AlreadySettled = 33, "already_settled", "The hold was already captured or released, or has expired.";
         PendingExpired = 34, "pending_expired", "The hold has expired; the funds return to the payer.";
         ExceedsReserved = 35, "exceeds_reserved", "The amount exceeds what is on hold, plus the tolerance for a capture.";
-        PartOfChain = 36, "part_of_chain", "A chain of holds can only be captured in full, and its amounts cannot change.";
+        PartOfChain = 36, "part_of_chain", "A chain of holds can only be captured in full, and its amounts cannot change. \
+            If a seizure or reversal has reduced one of them, its payee must sign the capture.";
         BundleClosed = 37, "bundle_closed", "The bundle was already paid or declined.";
         BundleExpired = 38, "bundle_expired", "The deadline to agree to the bundle has passed.";
         AlreadyAgreed = 39, "already_agreed", "The signer has already agreed.";
@@ -107,8 +109,9 @@ codes! {
         ActionWaiting = 43, "action_waiting", "The action has enough approvals and is waiting for its delay to pass.";
         ActionNotReady = 44, "action_not_ready", "The action cannot be executed yet: it needs more approvals, or its delay has not \
             passed.";
-        AlreadyFrozen = 45, "already_frozen", "The target already has an identical freeze.";
-        NotFrozen = 46, "not_frozen", "The target is not frozen.";
+        AlreadyFrozen = 45, "already_frozen", "The target already has this freeze, with the same reason; give another case \
+            its own reference.";
+        NotFrozen = 46, "not_frozen", "This freeze is not in force on the target.";
         ReversalTooLate = 47, "reversal_too_late", "The token's reversal window has passed for one of the transactions.";
         AlreadyReversed = 48, "already_reversed", "Nothing is left of the payments: all was already reversed, \
             refunded or seized.";
@@ -357,7 +360,13 @@ codes! {
         UnknownUpgrade = 230, "unknown_upgrade", "This upgrade does not hold the lock.";
         ProtocolUnavailable = 231, "protocol_unavailable", "The protocol version must be newer than the active one, and every member \
             must support it.";
-        AlreadyImported = 232, "already_imported", "Another import has covered some of these days of the wallet; leave them out.";
+        WalletUnavailable = 232, "wallet_unavailable", "The wallet of another user cannot make or receive this payment; ask its \
+            owner. If there are several payments, the first is named.";
+        TooManyFreezes = 233, "too_many_freezes", "A target has at most 32 freezes, and the last must be indefinite and block both \
+            directions. This one was not imposed; lift another first.";
+        ChangeConflict = 234, "change_conflict", "This would overwrite a change made since it was proposed, or an announced policy. \
+            Propose it again; to withdraw an announcement, set the policy that is in force.";
+        AlreadyImported = 235, "already_imported", "Another import has covered some of these days of the wallet; leave them out.";
     }
 }
 

@@ -79,7 +79,7 @@ fn goods_and_money_stay_if_the_bank_refuses() {
     let (mut zones, contract) = ordered();
     let frozen = freeze(YEN, FreezeTarget::Wallet(zones.fz.wallet("bob")), Direction::Incoming);
     zones.ok(Financial, &[GOVERNOR], frozen);
-    assert_eq!(zones.settle(), ResultCode::TargetFrozen);
+    assert_eq!(zones.settle(), ResultCode::WalletUnavailable);
     finish(&mut zones, contract, "bob");
     assert_eq!(zones.balances("ann", YEN), [FUNDS - 1_000, 1_000, 1_000]);
 }

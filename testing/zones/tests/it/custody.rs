@@ -5,7 +5,7 @@ use crate::banks::two_banks;
 use crate::contracts::{call, orderFromCall, run, wallet};
 use crate::economy::{
     Economy, FUNDS, Financial, MAKER, PLAIN, YEN, action, freeze, mirror_of, partial_reversal,
-    policy, state, terms, zone,
+    policy, state, terms, unfreeze, zone,
 };
 use alloy_primitives::{FixedBytes, U256, hex};
 use alloy_sol_types::{Revert, SolCall, SolError as _, SolValue as _, sol};
@@ -157,7 +157,7 @@ fn funding_that_the_bank_refuses_leaves_the_escrow_open() {
                 let custodian = FreezeTarget::Wallet(it.fz.wallet(CUSTODIAN));
                 it.ok(Financial, &[GOVERNOR], freeze(YEN, custodian, Direction::Incoming));
             },
-            ResultCode::TargetFrozen,
+            ResultCode::WalletUnavailable,
         ),
     ];
     for (obstacle, code) in obstacles {
@@ -175,21 +175,20 @@ fn funding_that_the_bank_refuses_leaves_the_escrow_open() {
 
 #[test]
 fn a_refused_payout_stays_the_payees_and_nobody_retries_it_past_a_freeze() {
-    for code in [ResultCode::SourceFrozen, ResultCode::TargetFrozen, ResultCode::DelegateFrozen] {
+    let code = ResultCode::WalletUnavailable;
+    // The contract that pays, its payee and its caller.
+    for name in [None, Some("bob"), Some("ann")] {
         let zones = &mut zones_with(ContractFeePolicy::Exempt);
         let escrow = funded_escrow(zones);
-        let target = FreezeTarget::User(match code {
-            ResultCode::SourceFrozen => at_bank(zones, escrow).0,
-            ResultCode::TargetFrozen => zones.fz.user("bob"),
-            _ => zones.fz.user("ann"),
-        });
+        let target =
+            FreezeTarget::User(name.map_or(at_bank(zones, escrow).0, |it| zones.fz.user(it)));
         zones.ok(Financial, &[GOVERNOR], freeze(YEN, target, Direction::Both));
         let first = retry_of(&ok(zones, "ann", escrow, releaseCall {}));
         assert_eq!(call(zones, MAKER, TOKEN, first.clone()).0, ResultCode::Reverted);
         assert_eq!(zones.settle(), code);
         let second = retry_of(&ok(zones, MAKER, TOKEN, first.clone()));
         assert_eq!((zones.settle(), holdings(zones, escrow)), (code, [100, 0, 100]));
-        zones.ok(Financial, &[GOVERNOR], action(AdminAction::Unfreeze { token: YEN, target }));
+        zones.ok(Financial, &[GOVERNOR], unfreeze(&zones.fz, YEN, target));
         let third = retry_of(&ok(zones, MAKER, TOKEN, second));
         assert_eq!((zones.settle(), holdings(zones, escrow)), (ResultCode::Ok, [0; 3]));
         for spent in [first, third] {
@@ -232,7 +231,7 @@ fn an_erc20_contract_takes_only_what_the_bank_has_settled() {
     let (amount, memo) = (U256::from(10), String::new());
     let order = orderFromCall { from: ann, to: bob, amount, maxFee: amount, memo };
     ok(zones, MAKER, vault, order);
-    assert_eq!(zones.settle(), ResultCode::DelegateFrozen);
+    assert_eq!(zones.settle(), ResultCode::WalletUnavailable);
 }
 
 #[test]

@@ -104,6 +104,14 @@ pub fn proposal(chain: &Chain, action: AdminAction) -> Operation {
     Operation::Action { request, evidence: Vec::new() }
 }
 
+pub fn unfreeze(chain: &Chain, token: TokenId, target: FreezeTarget) -> Operation {
+    let oldest = match chain.record(Table::Freezes, RowKey::freeze(token, target)) {
+        Some(Record::Freeze(record)) => record.freezes.first().map(|it| it.action),
+        _ => None,
+    };
+    action(AdminAction::Unfreeze { token, target, freeze: oldest.unwrap_or_default() })
+}
+
 pub fn freeze(token: TokenId, target: FreezeTarget, direction: Direction) -> Operation {
     action(AdminAction::Freeze { token, target, direction, until_ms: None })
 }

@@ -3,7 +3,7 @@
 use crate::economy::{
     Business, Economy, FEE, FUNDS, Financial, GOODS, MAKER, PLAIN, YEN, action, create_token,
     freeze, import, interest, keys_of, leg, mirror_of, open_books, partial_reversal, policy,
-    reason, refund, reversal, rows, state, terms, transfer, zone,
+    reason, refund, reversal, rows, state, terms, transfer, unfreeze, zone,
 };
 use kanjo_ledger::{BlockContext, prepare_value, verify};
 use kanjo_types::ResultCode::{self, *};
@@ -138,7 +138,7 @@ fn a_freeze_stops_charges_and_recalls_in_its_direction() {
         zones.ok(Financial, &[GOVERNOR], freeze(YEN, target, direction));
         assert_eq!(zones.code(Financial, &["ann"], zones.charge("ann", YEN, 1)), charge);
         assert_eq!(zones.code(Financial, &["ann"], zones.recall("ann", YEN, Some(1))), recall);
-        zones.ok(Financial, &[GOVERNOR], action(AdminAction::Unfreeze { token: YEN, target }));
+        zones.ok(Financial, &[GOVERNOR], unfreeze(&zones.fz, YEN, target));
     }
 }
 

@@ -109,11 +109,15 @@ fn whatever_the_bank_refuses_comes_back_whole() {
         freeze(YEN, FreezeTarget::Wallet(wallet), direction)
     }
     let cases: [(&str, Obstacle, _); 10] = [
-        (GOVERNOR, |it| of_wallet(it.fz.wallet("ann"), Outgoing), SourceFrozen),
-        (GOVERNOR, |it| of_wallet(it.zone_wallet("ann"), Outgoing), SourceFrozen),
-        (GOVERNOR, |it| of_wallet(it.fz.wallet("bob"), Incoming), TargetFrozen),
-        (GOVERNOR, |it| of_wallet(it.zone_wallet("bob"), Incoming), TargetFrozen),
-        (GOVERNOR, |it| freeze(YEN, FreezeTarget::User(it.fz.user("ann")), Outgoing), SourceFrozen),
+        (GOVERNOR, |it| of_wallet(it.fz.wallet("ann"), Outgoing), WalletUnavailable),
+        (GOVERNOR, |it| of_wallet(it.zone_wallet("ann"), Outgoing), WalletUnavailable),
+        (GOVERNOR, |it| of_wallet(it.fz.wallet("bob"), Incoming), WalletUnavailable),
+        (GOVERNOR, |it| of_wallet(it.zone_wallet("bob"), Incoming), WalletUnavailable),
+        (
+            GOVERNOR,
+            |it| freeze(YEN, FreezeTarget::User(it.fz.user("ann")), Outgoing),
+            WalletUnavailable,
+        ),
         (GOVERNOR, |it| terms(YEN, it.fz.wallet("ann"), false, 1), PaymentLimit),
         (GOVERNOR, |it| it.allow(YEN, false), ZoneNotAllowed),
         (

@@ -39,7 +39,7 @@ const POSTING_BYTES: usize = 128;
 const ROW_BYTES: usize = 512;
 /// The allowance for a row that evidence from another zone has changed, in bytes.
 const PROVEN_ROW_BYTES: usize = 8_192;
-/// The versions of a user that have an allowance, so that replacing a key needs no budget.
+/// The versions of a user that have an allowance. See [`super::key_change`] for later ones.
 const FREE_USER_VERSIONS: u64 = 64;
 /// The ratio of the default limit to that of a user whom only open registration has admitted.
 const UNSPONSORED_DIVISOR: u64 = 16;
@@ -131,6 +131,9 @@ impl Transaction<'_> {
     pub(crate) fn meter(&mut self, operations: &[Operation], bytes: usize, has_failed: bool) {
         let is_payment = !has_failed && matches!(operations, [Operation::Transfer { .. }]);
         if is_payment || self.signing_operator().is_some() {
+            return;
+        }
+        if !has_failed && self.claim_key_change_exemption(operations) {
             return;
         }
         let charge = if has_failed {

@@ -11,6 +11,7 @@
 pub(crate) mod commit;
 pub(crate) mod cost;
 pub(crate) mod growth;
+mod key_change;
 pub(crate) mod log_budget;
 pub(crate) mod money;
 mod quota;

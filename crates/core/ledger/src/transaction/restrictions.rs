@@ -5,12 +5,10 @@ use crate::state::table::Row as _;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_types::bridge::BridgeRecord;
-use kanjo_types::money::FreezeTarget;
+use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::auxiliary::{
-    ClosureRecord, Freeze, FreezeRecord, Links, RevocationRecord,
-};
+use kanjo_types::record::auxiliary::{ClosureRecord, FreezeRecord, Links, RevocationRecord};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::zone::binding::{MirrorTokenRecord, is_zone_wallet_number};
 use kanjo_types::{Amount, TokenId, UserId, WalletId};
@@ -44,14 +42,16 @@ impl Transaction<'_> {
         }
     }
 
-    /// Returns the freeze on `target` that is in force at `time_ms`.
-    pub(crate) fn freeze_at(
-        &self,
-        token: TokenId,
-        target: FreezeTarget,
-        time_ms: u64,
-    ) -> Option<Freeze> {
-        self.get::<FreezeRecord>(RowKey::freeze(token, target))?.at(time_ms)
+    /// Returns whether a token can have freezes. The charter decides, because a policy that ends
+    /// freezing lifts none.
+    pub(crate) fn may_have_freezes(&self, token: TokenId) -> bool {
+        let rules = self.policy_record(token).and_then(|record| record.rules.as_deref());
+        rules.is_some_and(|rules| rules.charter.freezable)
+    }
+
+    /// Returns the payments that the freezes of `target` block now.
+    pub(crate) fn blocked(&self, token: TokenId, target: FreezeTarget) -> Option<Direction> {
+        self.get::<FreezeRecord>(RowKey::freeze(token, target))?.blocked_at(self.time_ms())
     }
 
     /// Returns a user's latest suspension or resumption, including pending writes.

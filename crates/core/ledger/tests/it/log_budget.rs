@@ -3,6 +3,7 @@
 use crate::batch::{BLOCK, Fixture, USERS};
 use crate::common::rules::used;
 use crate::common::{self, Chain, START_MS};
+use crate::language::ScenarioState;
 use kanjo_ledger::ops::money::reversal::inclusion;
 use kanjo_ledger::{BlockContext, GROWTH_BYTES_MIN, VerifiedTransaction};
 use kanjo_types::label::LabelTarget;
@@ -172,4 +173,45 @@ fn only_a_sender_of_large_evidence_records_a_transaction_of_over_16_mib_decoded(
     };
     let refusals = [refusal(1, 500_000), refusal(1, 550_000), refusal(0, 550_000)];
     assert_eq!(refusals, [None, Some(Refusal::TooLarge), None]);
+}
+
+/// Returns a ledger in which a thief has used up all that `alice` has for free, and left her key.
+fn after_a_theft() -> ScenarioState {
+    let mut state = ScenarioState::new();
+    state.line("rules: quota log_bytes 0, quota storage_bytes 0");
+    state.line("start: bank operates, bank issues JPY, alice holds 1 JPY");
+    for _ in 1..64 {
+        state.line("| 0 | alice | changes keys to alice | ok |");
+    }
+    state.line("| 0 | alice | changes keys to alice | refused: log_budget_exceeded |");
+    state
+}
+
+#[test]
+fn a_thief_cannot_use_up_the_replacement_of_keys_and_it_is_bounded() {
+    let mut state = after_a_theft();
+    let refused = "refused: log_budget_exceeded";
+    for (time, who, does, result) in [
+        (0, "alice", "revokes authority", "ok"),
+        (0, "alice", "revokes authority", refused),
+        (0, "alice", "changes keys to alice; revokes authority", refused),
+        (0, "alice", "changes keys to second; 3 x revokes authority", refused),
+        (1, "alice", "changes keys to second; revokes authority", "ok"),
+        (2, "alice with second", "changes keys to third; revokes authority", refused),
+        (2, "alice with second", "revokes authority", refused),
+        (3_601, "alice with second", "changes keys to third; revokes authority", "ok"),
+    ] {
+        state.line(&format!("| {time} | {who} | {does} | {result} |"));
+    }
+}
+
+#[test]
+fn a_recovered_user_revokes_without_a_budget() {
+    let mut state = after_a_theft();
+    state.line("| 0 | alice | revokes authority | ok |");
+    state.line("| 0 | bank | sets quota storage_bytes of alice to 9000 | ok |");
+    state.line("| 0 | alice + bank | names guardians bank after 60 s | ok |");
+    state.line("| 0 | bank | recovers alice with second as r | ok |");
+    state.line("| 61 | bank | finishes r | ok |");
+    state.line("| 62 | alice with second | revokes authority | ok |");
 }

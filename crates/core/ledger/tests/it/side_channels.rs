@@ -117,3 +117,46 @@ fn a_restricted_dry_run_does_not_depend_on_the_wallet_of_another_user() {
         assert_ne!(answers(*restriction, false), unrestricted, "{restriction:?} matters");
     }
 }
+
+#[test]
+fn a_transaction_that_cannot_succeed_does_not_tell_who_is_frozen() {
+    let probes = [
+        "pays 5 JPY to suspect",
+        "splits 5 JPY into 1 to suspect & rest to accomplice",
+        "reserves 5 JPY for suspect until 60",
+        "extends mine until 90",
+        "posts mine",
+        "posts theirs",
+        "refunds 1 JPY of paid to suspect",
+    ];
+    for is_frozen in [false, true] {
+        let mut state = ScenarioState::new();
+        state.line("policy: p = freezable");
+        state.line("policy: q = classes 1/-/-");
+        state.line(
+            "start: bank operates, bank issues JPY under p, bank issues USD under q, \
+            spy holds 90 JPY, spy holds 1 USD, accomplice holds 1 USD, suspect holds 90 JPY, \
+            accomplice/1 holds nothing",
+        );
+        state.line("| 0 | accomplice | closes accomplice/1 | ok |");
+        state.line("| 0 | suspect | pays 5 JPY to spy as paid | ok |");
+        state.line("| 0 | suspect | reserves 5 JPY for spy until 60 as theirs | ok |");
+        state.line("| 0 | spy | reserves 5 JPY for suspect until 60 by spy as mine | ok |");
+        if is_frozen {
+            state.line("| 0 | bank | freezes user suspect in JPY | ok |");
+        }
+        state.line("| 0 | spy | pays 999 JPY to suspect | insufficient_funds |");
+        for probe in probes {
+            for (ending, result) in [
+                ("requires time from 999", "too_early in 2"),
+                ("pays 1 JPY to accomplice/1", "wallet_unavailable in 1"),
+                ("pays 1 USD to accomplice", "wallet_unavailable in 1"),
+            ] {
+                state.line(&format!("| 0 | spy | {probe}; {ending} | {result} |"));
+            }
+            if is_frozen {
+                state.line(&format!("| 0 | spy | {probe} | wallet_unavailable |"));
+            }
+        }
+    }
+}

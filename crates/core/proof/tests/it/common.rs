@@ -155,6 +155,7 @@ pub fn action(
         expires_ms: 1_800_000_000_000,
         authority: Hash::ZERO,
         token_record: Hash::ZERO,
+        replaces: Hash::ZERO,
         status,
     }))
 }

@@ -83,9 +83,17 @@ pub struct PendingRecord {
     pub changes: u8,
     /// Whether the payer revoked its standing authority between the first version and this one.
     pub disputed: bool,
+    /// How much seizures and reversals have taken of what was on hold, without its fee.
+    pub taken: Amount,
 }
 
 impl PendingRecord {
+    /// Returns whether the hold is captured or released together with others.
+    #[must_use]
+    pub fn is_linked(&self) -> bool {
+        self.chain != self.id || !self.members.is_empty()
+    }
+
     /// Returns the amount that is on hold, without its fee.
     #[must_use]
     pub fn remaining(&self) -> Amount {
@@ -325,6 +333,9 @@ pub struct ActionRecord {
     /// Hash of the token record, with its policy, before the action's latest change. Zero for
     /// actions on users.
     pub token_record: Hash,
+    /// Digest of the terms, policy or role that the action replaces, as they were when it was
+    /// proposed. It cannot be approved once they have changed. Zero for other actions.
+    pub replaces: Hash,
     /// The current status.
     pub status: ActionStatus,
 }
@@ -350,18 +361,20 @@ pub struct TermsRecord {
     pub action: ActionId,
 }
 
-/// An active freeze.
+/// One freeze. It ends only when it is lifted or expires.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct Freeze {
+    /// The action that imposed it, which identifies it and holds its reason.
+    pub action: ActionId,
     /// The payments that are blocked.
     pub direction: Direction,
     /// Last ledger time at which the freeze applies; indefinite if absent.
     pub until_ms: Option<u64>,
 }
 
-/// The freeze status of a target.
+/// The freezes of a target. The target can read and prove this row, so it holds no reason.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct FreezeRecord {
     /// The token.
@@ -370,19 +383,29 @@ pub struct FreezeRecord {
     pub target: FreezeTarget,
     /// Version and hash links.
     pub links: Links,
-    /// The freeze; `None` after it was lifted.
-    pub freeze: Option<Freeze>,
+    /// The freezes that have not been lifted, oldest first. Some may have expired.
+    pub freezes: Vec<Freeze>,
     /// The action that created this version.
     pub action: ActionId,
-    /// The justification, copied from the action.
-    pub reason: Reason,
 }
 
 impl FreezeRecord {
-    /// Returns the freeze in force at the given ledger time.
+    /// Returns the freezes in force at the given ledger time.
+    pub fn at(&self, time_ms: u64) -> impl Iterator<Item = Freeze> {
+        let freezes = self.freezes.iter().copied();
+        freezes.filter(move |freeze| freeze.until_ms.is_none_or(|until| time_ms <= until))
+    }
+
+    /// Returns the payments that the freezes block at the given ledger time.
     #[must_use]
-    pub fn at(&self, time_ms: u64) -> Option<Freeze> {
-        self.freeze.filter(|freeze| freeze.until_ms.is_none_or(|until| time_ms <= until))
+    pub fn blocked_at(&self, time_ms: u64) -> Option<Direction> {
+        self.at(time_ms).map(|freeze| freeze.direction).reduce(Direction::union)
+    }
+
+    /// Returns the freeze that ends last, among those in force at the given ledger time.
+    #[must_use]
+    pub fn longest_at(&self, time_ms: u64) -> Option<Freeze> {
+        self.at(time_ms).max_by_key(|freeze| freeze.until_ms.unwrap_or(u64::MAX))
     }
 }
 
@@ -537,4 +560,6 @@ pub struct RevocationRecord {
     pub links: Links,
     /// Ledger time of the revocation.
     pub revoked_ms: u64,
+    /// Whether its transaction replaced all of the user's keys and was exempt from the log budget.
+    pub used_exemption: bool,
 }

@@ -202,8 +202,11 @@ tables! {
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Item,
             is_finished: |it| match it.status {
-                // The proof of a reversal shows its action in the state.
-                ActionStatus::Done => !matches!(it.action, AdminAction::Reverse { .. }),
+                // The proof of a reversal shows its action in the state, and the reason for a
+                // freeze must outlast pruning.
+                ActionStatus::Done => {
+                    !matches!(it.action, AdminAction::Reverse { .. } | AdminAction::Freeze { .. })
+                }
                 ActionStatus::Rejected | ActionStatus::Expired => true,
                 ActionStatus::Proposed | ActionStatus::Waiting(_) => false,
             },
@@ -402,8 +405,9 @@ tables! {
             unknown: UnknownRow::Record,
             subjects: |it| { User: [it.user] },
             subjects_can_change: false,
-            key_visibility: KeyVisibility::User,
-            concerns: |it, who| who.is(it.user),
+            // The row has the reason, so its user must not read it.
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
             is_also_shown_to: |_, _| false,
             retirement: Retirement::Never, is_finished: |_| false,
         }

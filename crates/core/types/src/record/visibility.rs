@@ -90,21 +90,21 @@ impl Leg {
 }
 
 impl ActionRecord {
-    /// Returns whether `who` decides on the action, or is affected by it. A freeze that is only
-    /// proposed is hidden from its target, whereas a user must see a recovery in order to veto it.
+    /// Returns whether `who` decides on the action, or may know of it. An action against a wallet
+    /// has the reason, so its target sees only the effect. A user must see a recovery to veto it.
     pub(super) fn concerns(&self, who: &impl Audience) -> bool {
         let is_affected = match self.action {
             AdminAction::Recover { user, .. } => who.is(user),
             _ if self.status != ActionStatus::Done => false,
-            AdminAction::Issue { to: wallet, .. }
-            | AdminAction::Redeem { from: wallet, .. }
-            | AdminAction::Seize { from: wallet, .. }
-            | AdminAction::Book { from: wallet, .. }
-            | AdminAction::SetTerms { wallet, .. } => who.owns(wallet),
-            AdminAction::Freeze { target, .. } | AdminAction::Unfreeze { target, .. } => {
-                target.concerns(who)
+            AdminAction::Issue { to: wallet, .. } | AdminAction::Redeem { from: wallet, .. } => {
+                who.owns(wallet)
             }
-            AdminAction::Reverse { .. }
+            AdminAction::Freeze { .. }
+            | AdminAction::Unfreeze { .. }
+            | AdminAction::Seize { .. }
+            | AdminAction::SetTerms { .. }
+            | AdminAction::Reverse { .. }
+            | AdminAction::Book { .. }
             | AdminAction::Reinstate { .. }
             | AdminAction::CancelClaim { .. }
             | AdminAction::SetPolicy { .. }

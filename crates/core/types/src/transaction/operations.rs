@@ -393,9 +393,10 @@ operations! {
         cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::SuspendUser { user, reason } | Self::ResumeUser { user, reason } => {
+    // The user must not read the reason.
+    Self::SuspendUser { reason, .. } | Self::ResumeUser { reason, .. } => {
         checks: [reason.check()],
-        names: |who| who.is(*user), discloses: Disclosure::Nothing,
+        names: |_| false, discloses: Disclosure::Nothing,
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [],
         cost: Cost::Ordinary, has_dry_run: false,

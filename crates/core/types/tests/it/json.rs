@@ -245,7 +245,6 @@ fn omitted_fields_get_their_defaults() {
                "legs": [{"token": 1, "from": from, "to": to, "amount": "1"}]}),
         json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
                "first_ms": 1, "on_insufficient_funds": "skip"}),
-        order(json!({"type": "set_terms", "token": 1, "wallet": to, "approved": true})),
         order(json!({"type": "freeze", "token": 1, "target": "token", "direction": "both"})),
         order(json!({"type": "reverse", "token": 1, "payments": []})),
         json!({"type": "approve_action", "action": money::action_id()}),
@@ -257,6 +256,9 @@ fn omitted_fields_get_their_defaults() {
         assert_ne!(full, case);
         assert_eq!(read(full), operation);
     }
+    // A default would silently remove the wallet's floor.
+    let terms = order(json!({"type": "set_terms", "token": 1, "wallet": to, "approved": true}));
+    assert!(serde_json::from_value::<Operation>(terms).is_err());
     let missing = json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
                          "first_ms": 1});
     let error = serde_json::from_value::<Operation>(missing)

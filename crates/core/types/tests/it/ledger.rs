@@ -475,6 +475,7 @@ impl WriteSet {
             counted_ms: 0,
             changes: 0,
             disputed: false,
+            taken: Amount::ZERO,
         })));
         Some(())
     }

@@ -208,6 +208,17 @@ impl Table {
     }
 }
 
+/// Returns whether `outcome` is what the page says that a stranger gets for the rule of `column`.
+fn is_concealed(column: &str, probe: &Probe, outcome: &str) -> bool {
+    let is_private = match column {
+        "payee closed" | "allow list" | "balance limit" => true,
+        _ => column.contains("frozen") && !["token", "suspension"].contains(&probe.name),
+    };
+    is_private
+        && (outcome == "wallet_unavailable"
+            || (column == "payer frozen" && outcome == "insufficient_funds"))
+}
+
 /// Puts a path under a probe, and returns a complaint if the outcome contradicts `cell`. Returns
 /// `None` if the probe cannot be applied to the path.
 fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Result<(), String>> {
@@ -234,6 +245,7 @@ fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Resul
         _ if is_applied => {
             is_stopped
                 && (probe.codes.contains(&outcome)
+                    || is_concealed(column, probe, outcome)
                     || (is_netted && NOT_NETTED.contains(&outcome))
                     || outcome == "settlement_failed"
                     || (outcome == "no_interbank_agreement" && probe.codes == ["wallet_closed"])

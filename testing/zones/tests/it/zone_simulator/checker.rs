@@ -416,7 +416,7 @@ fn check_not_frozen(zones: &Economy, posting: &Posting, time_ms: u64) -> Checked
         {
             let record = zones.fz.record(Table::Freezes, RowKey::freeze(posting.token, target));
             let Some(Record::Freeze(record)) = record else { continue };
-            let is_stopped = record.at(time_ms).is_some_and(|freeze| stops(freeze.direction));
+            let is_stopped = record.at(time_ms).any(|freeze| stops(freeze.direction));
             ensure!(!is_stopped, "5: an order evaded the freeze of {target:?}");
         }
     }

@@ -62,8 +62,7 @@ const COMMON: &[&str] = &[
 /// The further situations that must occur in thousands of seeds.
 const RARE: &[&str] = &[
     "forged by retired keys",
-    "returned: source_frozen",
-    "returned: target_frozen",
+    "returned: wallet_unavailable",
     "returned: payment_limit",
     "returned: day_limit",
     "returned: fee_too_high",

@@ -5,7 +5,7 @@ use super::checker::{Checked, ensure};
 use super::world::World;
 use crate::economy::{
     Business, FEE, Financial, GOODS, HOLDERS, MAKER, PLAIN, Side, TICKET, YEN, action, freeze,
-    interest, leg, mirror_of, paid_in, reason, reversal, rows, terms, transfer,
+    interest, leg, mirror_of, paid_in, reason, reversal, rows, terms, transfer, unfreeze,
 };
 use kanjo_types::journal::Side::Credit;
 use kanjo_types::membership::MembershipChange;
@@ -163,8 +163,8 @@ impl World {
                 )
             }
             _ => {
-                let thaw = AdminAction::Unfreeze { token: TICKET, target: FreezeTarget::Token };
-                self.attempt(Business, &[GOVERNOR], action(thaw));
+                let thaw = unfreeze(&self.zones.bz, TICKET, FreezeTarget::Token);
+                self.attempt(Business, &[GOVERNOR], thaw);
             }
         }
         Ok(())

@@ -4,6 +4,7 @@
 use crate::ops::books::{check_closable, close_period};
 use crate::ops::bridge::check_bridge_backing;
 use crate::ops::governance::approval::stage_grant;
+use crate::ops::governance::freeze::{impose_freeze, lift_freeze};
 use crate::ops::money::booking::book;
 use crate::ops::money::claim::{cancel_claim, open_claim};
 use crate::ops::money::hold::release_to_cover;
@@ -17,12 +18,14 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::write_set::UserWrite;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
+use kanjo_types::hash::{TAG_REPLACED, digest_of};
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules};
-use kanjo_types::record::auxiliary::{ActionRecord, Freeze, FreezeRecord, Links, TermsRecord};
-use kanjo_types::{Access, Amount, TokenId, UserId, WalletId};
+use kanjo_types::record::RowKey;
+use kanjo_types::record::auxiliary::{ActionRecord, AuthorityRecord, Freeze, Links, TermsRecord};
+use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId};
 
 fn check_wallet(tx: &Transaction<'_>, wallet: WalletId, code: ResultCode) -> OperationResult {
     tx.owner_of(wallet).map(|_| ()).ok_or(code)
@@ -124,8 +127,11 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
 fn check_policy(tx: &Transaction<'_>, token: TokenId, policy: &Policy) -> OperationResult {
     let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
     let rules = rules.ok_or(ResultCode::PolicyForbids)?;
+    let is_announced = rules.scheduled_policy.as_ref().is_some_and(|it| it.from_ms > tx.time_ms());
     match policy.stricter_than(&rules.charter) {
         Some(_) => Err(ResultCode::AgainstCharter),
+        // Another change would cancel or postpone the announced one as a side effect.
+        None if is_announced && *policy != rules.policy => Err(ResultCode::ChangeConflict),
         None => Ok(()),
     }
 }
@@ -152,10 +158,12 @@ pub(crate) fn execute_action(
             tx.move_money(Movement::new(MoveReason::ApprovedRedeem, posting)).map(drop)
         }
         AdminAction::Freeze { token, target, direction, until_ms } => {
-            let freeze = Freeze { direction: *direction, until_ms: *until_ms };
-            set_freeze(tx, record, *token, *target, freeze)
+            let freeze = Freeze { action: record.id, direction: *direction, until_ms: *until_ms };
+            impose_freeze(tx, *token, *target, freeze, &record.reason)
         }
-        AdminAction::Unfreeze { token, target } => unfreeze(tx, record, *token, *target),
+        AdminAction::Unfreeze { token, target, freeze } => {
+            lift_freeze(tx, *token, *target, *freeze, record.id)
+        }
         AdminAction::SetTerms { token, wallet, credit, .. } => {
             tx.count_credit_limit(*wallet, *token, *credit)?;
             set_terms(tx, record);
@@ -203,48 +211,35 @@ pub(crate) fn execute_action(
     }
 }
 
-fn set_freeze(
-    tx: &mut Transaction<'_>,
-    action: &ActionRecord,
-    token: TokenId,
-    target: FreezeTarget,
-    freeze: Freeze,
-) -> OperationResult {
-    if tx.freeze_at(token, target, tx.time_ms()) == Some(freeze) {
-        return Err(ResultCode::AlreadyFrozen);
+/// Returns a digest of the terms, policy or role that an action would replace as a whole, including
+/// this transaction's pending writes. It is zero for any other action.
+pub(crate) fn replaced_by(tx: &Transaction<'_>, action: &AdminAction) -> Hash {
+    match action {
+        AdminAction::SetTerms { token, wallet, .. } => {
+            let terms = tx.get::<TermsRecord>(RowKey::wallet_state(*wallet, *token));
+            digest_of(TAG_REPLACED, &terms.map(|it| it.action))
+        }
+        AdminAction::SetPolicy { token, .. } => {
+            let rules = tx.token_record(*token).and_then(|it| it.rules.as_deref());
+            digest_of(TAG_REPLACED, &rules.map(|it| (&it.policy, &it.scheduled_policy)))
+        }
+        AdminAction::SetRole { grant, .. } => {
+            let role = tx.get::<AuthorityRecord>(RowKey::authority(action.scope(), grant.role));
+            digest_of(TAG_REPLACED, &role.map(|it| (&it.holders, it.threshold)))
+        }
+        AdminAction::Issue { .. }
+        | AdminAction::Redeem { .. }
+        | AdminAction::Freeze { .. }
+        | AdminAction::Unfreeze { .. }
+        | AdminAction::Reverse { .. }
+        | AdminAction::Reinstate { .. }
+        | AdminAction::CancelClaim { .. }
+        | AdminAction::Book { .. }
+        | AdminAction::Seize { .. }
+        | AdminAction::Recover { .. }
+        | AdminAction::ClosePeriod { .. }
+        | AdminAction::Audit { .. } => Hash::ZERO,
     }
-    stage_freeze(tx, action, token, target, Some(freeze));
-    Ok(())
-}
-
-fn unfreeze(
-    tx: &mut Transaction<'_>,
-    action: &ActionRecord,
-    token: TokenId,
-    target: FreezeTarget,
-) -> OperationResult {
-    if tx.freeze_at(token, target, tx.time_ms()).is_none() {
-        return Err(ResultCode::NotFrozen);
-    }
-    stage_freeze(tx, action, token, target, None);
-    Ok(())
-}
-
-fn stage_freeze(
-    tx: &mut Transaction<'_>,
-    action: &ActionRecord,
-    token: TokenId,
-    target: FreezeTarget,
-    freeze: Option<Freeze>,
-) {
-    tx.put(FreezeRecord {
-        token,
-        target,
-        links: Links::default(),
-        freeze,
-        action: action.id,
-        reason: action.reason.clone(),
-    });
 }
 
 fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
@@ -266,7 +261,7 @@ fn set_terms(tx: &mut Transaction<'_>, action: &ActionRecord) {
 
 /// Changes a token's policy. The change is immediate if it is in no respect stricter for
 /// holders than the current policy, and otherwise takes effect after the charter's notice
-/// period. Any previously announced policy is discarded.
+/// period. Setting the policy that is in force withdraws an announced one.
 fn set_policy(tx: &mut Transaction<'_>, token: TokenId, policy: &Policy) -> OperationResult {
     let time_ms = tx.time_ms();
     let rules = tx.token_rules_mut(token).ok_or(ResultCode::PolicyForbids)?;
@@ -355,11 +350,12 @@ mod tests {
         );
         change_policy(&mut rules, &freezable, 20);
         assert_eq!((rules.at(119), rules.at(120)), (&lenient, &freezable));
+        change_policy(&mut rules, &lenient, 40);
         change_policy(&mut rules, &charter, 50);
         assert_eq!(
             (rules.at(149), rules.at(150)),
             (&lenient, &charter),
-            "the later announcement replaces the earlier one"
+            "after a withdrawal, the notice period starts again"
         );
         change_policy(&mut rules, &freezable, 150);
         assert_eq!(

@@ -17,8 +17,11 @@
 //! - Where several approvals are needed, no two approvers have a key in common.
 //! - No action weakens a role with fewer approvals than that role needs itself.
 //! - No action creates money or credit without the issuer's full threshold.
+//! - No proposal overwrites a change that was made after it.
 
-use crate::ops::governance::admin::{check_permitted, check_references, execute_action};
+use crate::ops::governance::admin::{
+    check_permitted, check_references, execute_action, replaced_by,
+};
 use crate::ops::governance::suspension::check_could_veto;
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::state::table::Row as _;
@@ -172,6 +175,7 @@ pub(crate) fn order_action(
         expires_ms: order.expires_ms,
         authority: Hash::ZERO,
         token_record: Hash::ZERO,
+        replaces: replaced_by(tx, action),
         status: ActionStatus::Proposed,
     };
     record_approvals(tx, record, &holders, evidence)
@@ -202,6 +206,9 @@ pub(crate) fn approve_action(
         return Err(ResultCode::AlreadyAgreed);
     }
     holders.check_separate(tx, &record.approved_by, &signing)?;
+    if record.replaces != replaced_by(tx, &record.action) {
+        return Err(ResultCode::ChangeConflict);
+    }
     record.approved_by.append(&mut signing);
     record_approvals(tx, record, &holders, evidence)
 }

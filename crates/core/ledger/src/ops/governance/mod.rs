@@ -5,6 +5,7 @@ pub(crate) mod account;
 pub(crate) mod admin;
 pub(crate) mod approval;
 pub(crate) mod attribute;
+mod freeze;
 pub(crate) mod label;
 pub mod membership;
 pub(crate) mod revocation;

@@ -28,6 +28,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{AuthorityRecord, Links, RevocationRecord};
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::relation::RelationRecord;
+use kanjo_types::transaction::LEDGER;
 
 /// The weight of the transaction up to which a revocation rewrites tables. A thief who enlarges
 /// their definitions must not be able to make it fail. The owner removes the remaining grants.
@@ -51,7 +52,10 @@ pub(crate) fn revoke_authority(tx: &mut Transaction<'_>, user: UserId) -> Operat
 /// Voids all that `user` has authorised in earlier transactions. The caller must check
 /// authorization.
 pub(crate) fn stage_revocation(tx: &mut Transaction<'_>, user: UserId) {
-    tx.put(RevocationRecord { user, links: Links::default(), revoked_ms: tx.time_ms() });
+    let (links, revoked_ms) = (Links::default(), tx.time_ms());
+    let record = RevocationRecord { user, links, revoked_ms, used_exemption: false };
+    // The row counts for nobody's storage quota, because the thief may have used that up.
+    tx.on_behalf_of(LEDGER, |tx| tx.put(record));
 }
 
 fn remove_table_grants(tx: &mut Transaction<'_>, owner: UserId) -> OperationResult {

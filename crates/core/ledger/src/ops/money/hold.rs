@@ -9,15 +9,19 @@
 //! victim of a thief, or a customer who wants the goods without paying, so neither side can then
 //! take the money alone: an operator, or the other side, must sign too.
 //!
+//! A seizure or reversal **reduces** a hold by what it needs. It leaves the other holds of a chain
+//! alone, so the payee of the reduced one must then agree to the capture of the chain.
+//!
 //! The formats call these `pending`, `reserve`, `post` and `void`.
 //!
 //! # Invariants
 //! - A wallet's held funds in a token equal the uncaptured amounts and unpaid fees of its open
 //!   holds in that token, plus what its orders in flight hold.
-//! - An open hold has something left to capture.
+//! - An open hold has something left to capture, unless it is linked and all of it was taken.
 //! - No change ends a dispute.
 
 use crate::ops::money::transfer::Payment;
+use crate::state::State;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, FeeCharge, Movement, Part};
 use crate::transaction::{OperationResult, Transaction};
@@ -65,6 +69,7 @@ pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Reserve) -> OperationRe
         counted_ms: tx.time_ms(),
         changes: 0,
         disputed: false,
+        taken: Amount::ZERO,
     };
     set_aside(tx, &mut pending, MoveReason::Hold, amount)?;
     tx.put(pending);
@@ -148,7 +153,7 @@ pub(crate) fn extend_hold(
             to: Account::Reserved(pending.from),
         };
         let hold = movement(&pending, MoveReason::Hold, PostingKind::Hold, accounts, Amount::ZERO);
-        tx.check_movement(&Movement { beneficiary: Some(pending.to), ..hold })?;
+        tx.require_movable(&Movement { beneficiary: Some(pending.to), ..hold })?;
         keep_open(tx, PendingRecord { expires_ms, ..pending })?;
     }
     Ok(())
@@ -175,17 +180,24 @@ pub(crate) fn decrease_hold(
 
 /// Stages a hold that has changed and stays open.
 fn keep_open(tx: &mut Transaction<'_>, pending: PendingRecord) -> OperationResult {
-    assert_eq!(pending.status, PendingStatus::Open, "only an open hold changes");
-    assert!(pending.remaining() > Amount::ZERO, "an open hold has something left to capture");
-    assert!(pending.fee_paid <= pending.fee, "a hold pays no more fee than was set aside");
     if pending.changes >= HOLD_CHANGES_MAX {
         return Err(ResultCode::HoldChangeLimit);
     }
+    stage_open(tx, PendingRecord { changes: pending.changes + 1, ..pending });
+    Ok(())
+}
+
+fn stage_open(tx: &mut Transaction<'_>, pending: PendingRecord) {
+    assert_eq!(pending.status, PendingStatus::Open, "only an open hold changes");
+    assert!(
+        pending.remaining() > Amount::ZERO || pending.is_linked(),
+        "only its chain keeps an empty hold open"
+    );
+    assert!(pending.fee_paid <= pending.fee, "a hold pays no more fee than was set aside");
     // The new version is later than any revocation, so it must remember the dispute.
     let disputed = disputing(tx, std::slice::from_ref(&pending)).next().is_some();
     assert!(disputed || !pending.disputed, "no change ends a dispute");
-    tx.put(PendingRecord { changes: pending.changes + 1, disputed, ..pending });
-    Ok(())
+    tx.put(PendingRecord { disputed, ..pending });
 }
 
 /// Captures a hold, or all payments of a chain in order.
@@ -201,12 +213,18 @@ pub(crate) fn capture(
     }
     tx.charge_work(OPERATION * (chain.len() - 1))?;
     check_not_expired(tx, &chain)?;
-    if amount.is_some() && chain.len() > 1 {
+    // A payee who gets less than the chain promised may be paying in full in another of its holds.
+    let lacks_consent = |it: &PendingRecord| {
+        it.taken > Amount::ZERO && !tx.owner_of(it.to).is_some_and(|payee| tx.signed_by(&payee))
+    };
+    if chain.len() > 1 && (amount.is_some() || chain.iter().any(lacks_consent)) {
         return Err(ResultCode::PartOfChain);
     }
     for pending in chain {
-        let amount = amount.unwrap_or(pending.remaining());
-        capture_one(tx, pending, amount, keep_rest)?;
+        match amount.unwrap_or(pending.remaining()) {
+            Amount::ZERO => tx.put(PendingRecord { status: PendingStatus::Voided, ..pending }),
+            amount => capture_one(tx, pending, amount, keep_rest)?,
+        }
     }
     Ok(())
 }
@@ -304,11 +322,10 @@ pub(crate) fn recoverable_funds(tx: &Transaction<'_>, wallet: WalletId, token: T
     Amount((balance.0 + extra.reserved.0).saturating_sub(extra.overdraft.0))
 }
 
-/// Releases a wallet's holds until its balance covers `needed`, for a reversal or a seizure.
+/// Reduces a wallet's holds until its balance covers `needed`, for a reversal or a seizure.
 /// Returns as much of `needed` as the balance then covers.
 ///
 /// The newest go first, because a hold made before the money arrived was not made with that money.
-/// A linked hold is released with its whole chain.
 pub(crate) fn release_to_cover(
     tx: &mut Transaction<'_>,
     wallet: WalletId,
@@ -317,17 +334,41 @@ pub(crate) fn release_to_cover(
 ) -> Result<Amount, ResultCode> {
     let wanted = needed.min(recoverable_funds(tx, wallet, token));
     for key in tx.committed().holds_of(wallet, token) {
-        if tx.current_state(wallet, token).0 >= wanted {
+        let (balance, extra) = tx.current_state(wallet, token);
+        if balance >= wanted {
             break;
         }
         tx.charge_work(ROW_SCANNED)?;
-        let open = tx.get::<PendingRecord>(key).filter(|it| it.status == PendingStatus::Open);
-        if let Some(chain) = open.and_then(|hold| chain_of(tx, hold.chain)) {
-            release_chain(tx, chain, PendingStatus::Voided)?;
+        let open = tx.get::<PendingRecord>(key).filter(|it| it.remaining() > Amount::ZERO);
+        if let Some(pending) = open.cloned() {
+            // What returns from a hold repays the overdraft first.
+            let missing = (wanted.0 - balance.0).saturating_add(extra.overdraft.0);
+            reduce(tx, pending, Amount(missing))?;
             tx.check_limits()?;
         }
     }
     Ok(needed.min(tx.current_state(wallet, token).0))
+}
+
+/// Returns up to `missing` of an open hold to its payer. The fee stays on hold while anything is
+/// left, so that the payer gets nothing to spend. It does not count as one of the hold's changes,
+/// which the parties could use up.
+fn reduce(
+    tx: &mut Transaction<'_>,
+    mut pending: PendingRecord,
+    missing: Amount,
+) -> OperationResult {
+    let part = missing.min(pending.remaining());
+    let is_emptied = part == pending.remaining();
+    pending.taken.0 = pending.taken.0.saturating_add(part.0);
+    if is_emptied && !pending.is_linked() {
+        return release_chain(tx, vec![pending], PendingStatus::Voided);
+    }
+    let fee = if is_emptied { pending.fee_paid } else { pending.fee };
+    let unneeded = Amount(pending.fee.0 - fee.0);
+    give_back(tx, &mut pending, PostingKind::Release, part, unneeded)?;
+    stage_open(tx, PendingRecord { amount: Amount(pending.amount.0 - part.0), fee, ..pending });
+    Ok(())
 }
 
 /// Releases an expired hold. Runs as a system transaction for the head of an open chain,
@@ -371,6 +412,17 @@ fn disputing(tx: &Transaction<'_>, chain: &[PendingRecord]) -> impl Iterator<Ite
         };
         tx.owner_of(pending.from).filter(is_disputed)
     })
+}
+
+impl State {
+    /// Returns whether a hold is open, and it or another of its chain is disputed.
+    #[must_use]
+    pub fn is_disputed(&self, hold: &PendingRecord) -> bool {
+        let is_disputed = |tx: &Transaction<'_>| {
+            chain_of(tx, hold.chain).is_some_and(|chain| disputing(tx, &chain).next().is_some())
+        };
+        hold.status == PendingStatus::Open && self.read(is_disputed)
+    }
 }
 
 /// Returns the payments of a chain, head first, provided that it is open and `is_authorised` for

@@ -56,7 +56,13 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Schedule) ->
     } = operation;
     let payment = Payment::later(tx, *token, *from, *to, *amount)?;
     payment.check_signed(tx)?;
-    tx.check_open(*token, &[*from, *to])?;
+    tx.check_open(*token, &[*from])?;
+    // Whoever could rule out that a payee is closed would know that it is frozen.
+    if tx.may_have_freezes(*token) {
+        tx.check_not_zone_wallet(*to)?;
+    } else {
+        tx.check_open(*token, &[*to])?;
+    }
     let ahead = first_ms.checked_sub(tx.time_ms());
     if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
         return Err(ResultCode::InvalidTime);

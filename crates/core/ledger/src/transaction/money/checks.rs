@@ -36,7 +36,7 @@ impl Transaction<'_> {
         }
         let Some(policy) = policy else { return Ok(()) };
         let check = |rules: Rules, wallet_of: fn(Actor) -> WalletId| {
-            if policy.freezable {
+            if self.may_have_freezes(token) {
                 let payer = movement.payer_under(rules.payer_freeze).map(wallet_of);
                 let is_kept = |payee: &WalletId| {
                     rules.payee_freeze == Rule::Kept
@@ -76,10 +76,15 @@ impl Transaction<'_> {
         if users.into_iter().flatten().any(|user| self.is_suspended(user)) {
             return Err(ResultCode::UserSuspended);
         }
-        if self.policy(token, self.time_ms()).is_some_and(|policy| policy.freezable) {
-            self.check_freezes(token, owner, None, [spender, None])?;
+        if !self.may_have_freezes(token) {
+            return Ok(());
         }
-        Ok(())
+        let [owner_user, spender_user] = users;
+        self.check_freezes(token, owner, None, [spender, None]).map_err(|code| match code {
+            ResultCode::SourceFrozen => self.disclosed(code, token, owner_user),
+            ResultCode::DelegateFrozen => self.disclosed(code, token, spender_user),
+            _ => code,
+        })
     }
 
     /// Checks that no freeze of the whole token stops money that leaves or enters a wallet.
@@ -89,11 +94,9 @@ impl Transaction<'_> {
         leaves: bool,
         enters: bool,
     ) -> OperationResult {
-        let is_stopped =
-            self.freeze_at(token, FreezeTarget::Token, self.time_ms()).is_some_and(|it| {
-                (leaves && it.direction.stops_outgoing())
-                    || (enters && it.direction.stops_incoming())
-            });
+        let is_stopped = self
+            .blocked(token, FreezeTarget::Token)
+            .is_some_and(|it| (leaves && it.stops_outgoing()) || (enters && it.stops_incoming()));
         if is_stopped { Err(ResultCode::TokenFrozen) } else { Ok(()) }
     }
 
@@ -107,7 +110,7 @@ impl Transaction<'_> {
         if !self.may_have_rows(Table::Freezes) {
             return Ok(());
         }
-        let direction = |target| Some(self.freeze_at(token, target, self.time_ms())?.direction);
+        let direction = |target| self.blocked(token, target);
         let stops_outgoing = |target| direction(target).is_some_and(Direction::stops_outgoing);
         let stops_incoming = |target| direction(target).is_some_and(Direction::stops_incoming);
         self.check_token_freeze(token, payer.is_some(), payee.is_some())?;

@@ -100,36 +100,28 @@ impl Transaction<'_> {
         let Some(notes) = self.dry_run.filter(|_| hidden_payer || hidden_payee) else {
             return Ok(rules);
         };
-        // Mirror tokens and the numbers of zone wallets are public.
-        let payee = movement.payee_under(rules.payee_open).map(|payee| payee.wallet);
-        self.check_not_zone_money(movement.posting.token, payee.as_slice())?;
-        notes.borrow_mut().has_skipped_rules |= self
-            .skip_private_rules(movement, &mut rules, hidden)?
-            | (hidden_payer && skip([&mut rules.payer_open]))
-            | (hidden_payee && skip([&mut rules.payee_open]));
+        notes.borrow_mut().has_skipped_rules |=
+            self.skip_private_rules(movement, &mut rules, hidden)?;
         Ok(rules)
     }
 
-    /// Turns off the rules about the funds, terms and freezes of a hidden payer or payee, and
-    /// returns whether any of them applied. A freeze of the whole token is public, and is checked.
+    /// Turns off the rules about the funds, terms, closure and freezes of a hidden payer or payee,
+    /// and returns whether any of them applied. The public rules are still checked.
     pub(super) fn skip_private_rules(
         &self,
         movement: &Movement,
         rules: &mut Rules,
         [hidden_payer, hidden_payee]: [bool; 2],
     ) -> Result<bool, ResultCode> {
-        let token = movement.posting.token;
-        let is_freezable = self.policy(token, self.time_ms()).is_some_and(|it| it.freezable);
-        if is_freezable && (hidden_payer || hidden_payee) {
-            let leaves = movement.payer_under(rules.payer_freeze).is_some();
-            let enters = movement.payee_under(rules.payee_freeze).is_some();
-            self.check_token_freeze(token, leaves, enters)?;
+        if hidden_payer || hidden_payee {
+            self.check_public_rules(movement, *rules)?;
         }
-        let Rules { suspension, payer_freeze, claims, payment_limits, terms, .. } = rules;
-        let of_payer =
-            hidden_payer && skip([suspension, payer_freeze, claims, payment_limits, terms]);
-        let Rules { payee_freeze, allow_list, balance_limit, .. } = rules;
-        let of_payee = hidden_payee && skip([payee_freeze, allow_list, balance_limit]);
+        let Rules { suspension, payer_open, payer_freeze, claims, payment_limits, terms, .. } =
+            rules;
+        let of_payer = hidden_payer
+            && skip([suspension, payer_open, payer_freeze, claims, payment_limits, terms]);
+        let Rules { payee_open, payee_freeze, allow_list, balance_limit, .. } = rules;
+        let of_payee = hidden_payee && skip([payee_open, payee_freeze, allow_list, balance_limit]);
         Ok(of_payer || of_payee)
     }
 }

@@ -17,13 +17,15 @@ use kanjo_types::record::StateExtra;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Amount, Operation, TokenId, UserId, WalletId};
 
-/// The checks of other users' balance limits, whose result is reported when the transaction ends.
+/// The checks of other users' wallets, whose result is reported when the transaction ends.
 #[derive(Clone, Copy)]
 pub(crate) struct DeferredLimit {
     /// The first operation with such a check. It is named whichever check fails, because the
     /// sender could otherwise end the transaction with a payment to a wallet known to be full.
     operation: u32,
-    is_exceeded: bool,
+    /// The code, which for the same reason does not depend on which check fails.
+    code: ResultCode,
+    has_failed: bool,
 }
 
 impl Transaction<'_> {
@@ -78,16 +80,28 @@ impl Transaction<'_> {
             let amounts = states.flat_map(|(balance, extra)| [balance, extra.reserved]);
             !fits(limit, amounts.chain([expected]))
         });
-        // Inside a savepoint, a contract, schedule or packet must learn the result at once.
-        let is_deferred = !self.writes.has_savepoint()
-            && self.author() != LEDGER
-            && posting.from != Account::Issuance
-            && !self.signed_by(&self.owner_of_actor(payee.wallet));
+        let is_deferred =
+            self.can_defer(posting) && !self.signed_by(&self.owner_of_actor(payee.wallet));
         if is_deferred {
-            let first = DeferredLimit { operation: self.operation, is_exceeded: false };
-            self.deferred_limit.get_or_insert(first).is_exceeded |= is_exceeded;
+            self.defer(ResultCode::BalanceLimit, is_exceeded);
         }
         if is_exceeded && !is_deferred { Err(ResultCode::BalanceLimit) } else { Ok(()) }
+    }
+
+    /// Returns whether the failure of a posting can wait for the end of the transaction. Inside a
+    /// savepoint, a contract, schedule or packet must learn the result at once.
+    pub(super) fn can_defer(&self, posting: &Posting) -> bool {
+        !self.writes.has_savepoint() && self.author() != LEDGER && posting.from != Account::Issuance
+    }
+
+    /// Notes the result of a check that is reported when the transaction ends.
+    pub(super) fn defer(&mut self, code: ResultCode, has_failed: bool) {
+        let first = DeferredLimit { operation: self.operation, code, has_failed };
+        let deferred = self.deferred_limit.get_or_insert(first);
+        deferred.has_failed |= has_failed;
+        if code == ResultCode::WalletUnavailable {
+            deferred.code = code;
+        }
     }
 
     /// Notes that the outcome of the current operation depends on the balances of `owners`.
@@ -103,8 +117,8 @@ impl Transaction<'_> {
         operations: &[Operation],
         failure: Option<(ResultCode, u32)>,
     ) -> Option<(ResultCode, u32)> {
-        let exceeded = self.deferred_limit.filter(|limit| limit.is_exceeded);
-        let failure = failure.or(exceeded.map(|it| (ResultCode::BalanceLimit, it.operation)))?;
+        let deferred = self.deferred_limit.filter(|it| it.has_failed);
+        let failure = failure.or(deferred.map(|it| (it.code, it.operation)))?;
         let Some(hidden) = self.first_with_hidden_funds else { return Some(failure) };
         let mut steps = operations.iter().filter(|it| !matches!(it, Operation::Parties { .. }));
         Some(match operations.get(hidden as usize) {

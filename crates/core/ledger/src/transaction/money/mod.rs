@@ -13,6 +13,7 @@ pub(super) mod balance;
 mod checks;
 mod contracts;
 mod credit;
+mod disclosure;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;
 pub(super) mod limits;
@@ -183,7 +184,8 @@ impl Transaction<'_> {
         }
         self.charge_posting(&movement.posting);
         let policy = self.policy(token, self.time_ms());
-        self.check_restrictions(&movement, rules, policy)?;
+        let concealed = self.check_disclosed_restrictions(&movement, rules, policy)?;
+        let has_rules = policy.is_some();
         let is_limited = policy.is_some_and(|policy| !policy.classes.is_empty());
         let tariff = policy.and_then(|policy| policy.fee);
         if tariff.is_some_and(|fee| fee.contracts == ContractFeePolicy::Refuse) {
@@ -209,9 +211,16 @@ impl Transaction<'_> {
         let credit_before = debtor.map(|_| self.total_credit(token));
         let terms = if debtor.is_some() { Terms::UNLIMITED } else { terms.unwrap_or_default() };
         self.debit(from, token, total, terms)?;
+        if has_rules {
+            self.report_last(&movement, concealed)?;
+        }
         self.credit(to, token, amount, rules.payee_open)?;
         if let Some(payee) = movement.payee_under(rules.balance_limit).filter(|_| is_limited) {
-            self.check_balance_limit(payee, &movement.posting, movement.expected)?;
+            let checked = self.check_balance_limit(payee, &movement.posting, movement.expected);
+            checked.map_err(|code| match self.conceals(&movement, payee.wallet) {
+                true => ResultCode::WalletUnavailable,
+                false => code,
+            })?;
         }
         self.book_supply(&movement.posting)?;
         // An import checks the supply once, after all of its entries: see `move_imported`.
@@ -250,9 +259,20 @@ impl Transaction<'_> {
 
     /// Checks the rules of a movement that do not depend on its amount. Changes nothing.
     pub(crate) fn check_movement(&self, movement: &Movement) -> OperationResult {
+        self.check_disclosed_rules(movement)?.map_or(Ok(()), Err)
+    }
+
+    /// Like [`Transaction::check_movement`], but a concealed cause fails the transaction only if
+    /// nothing else does.
+    pub(crate) fn require_movable(&mut self, movement: &Movement) -> OperationResult {
+        let concealed = self.check_disclosed_rules(movement)?;
+        self.report_last(movement, concealed)
+    }
+
+    fn check_disclosed_rules(&self, movement: &Movement) -> Result<Option<ResultCode>, ResultCode> {
         let (rules, token) = (self.visible_rules(movement)?, movement.posting.token);
         self.check_suspension(movement, rules)?;
-        self.check_restrictions(movement, rules, self.policy(token, self.time_ms()))
+        self.check_disclosed_restrictions(movement, rules, self.policy(token, self.time_ms()))
     }
 
     /// Makes several movements at once, so that each payer needs to cover only its net outflow. If

@@ -139,13 +139,18 @@ impl Transaction<'_> {
         if !restriction.is_simulation {
             let policy = self.policy(movement.posting.token, self.time_ms());
             let mut classes = policy.into_iter().flat_map(|policy| &policy.classes);
-            if !(hidden_payer || hidden_payee && classes.any(|it| it.max_balance.is_some())) {
+            let may_decline = self.may_have_freezes(movement.posting.token)
+                || classes.any(|it| it.max_balance.is_some());
+            if !(hidden_payer || hidden_payee && may_decline) {
                 return self.move_under(movement, rules);
             }
             let savepoint = self.writes.savepoint();
             let moved = self.move_under(movement.clone(), rules);
             // A payer's own rules come before the payee's limit, so their failure reveals nothing.
-            let is_private = moved.is_err_and(|it| hidden_payer || it == ResultCode::BalanceLimit);
+            let is_private = moved.is_err_and(|code| {
+                hidden_payer
+                    || matches!(code, ResultCode::BalanceLimit | ResultCode::WalletUnavailable)
+            });
             if is_private {
                 self.writes.rollback_to(savepoint);
             }

@@ -1,18 +1,16 @@
 //! An independent check that nothing leaves a frozen wallet except by the issuer's recorded action.
 
 use kanjo_types::journal::{Account, Item, Posting, PostingKind};
-use kanjo_types::money::FreezeTarget;
-use kanjo_types::policy::TokenRules;
+use kanjo_types::money::{AdminAction, FreezeTarget};
 use kanjo_types::record::auxiliary::FreezeRecord;
 use kanjo_types::stored::{Entry, Row};
 use kanjo_types::{Record, TokenId, UserId, WalletId};
 use std::collections::BTreeMap;
 
-/// The freezes, policies and owners, kept from the rows of the blocks.
+/// The freezes and owners, kept from the rows of the blocks.
 #[derive(Default)]
 pub struct Freezes {
     freezes: BTreeMap<(TokenId, FreezeTarget), FreezeRecord>,
-    rules: BTreeMap<TokenId, TokenRules>,
     owners: BTreeMap<WalletId, UserId>,
     /// The number of postings that took money from a frozen wallet.
     pub taken: usize,
@@ -22,9 +20,8 @@ impl Freezes {
     fn is_frozen(&self, wallet: WalletId, token: TokenId, time_ms: u64) -> bool {
         let owner = self.owners.get(&wallet).map(|owner| FreezeTarget::User(*owner));
         let targets = [FreezeTarget::Token, FreezeTarget::Wallet(wallet)].into_iter().chain(owner);
-        let mut freezes = targets.filter_map(|it| self.freezes.get(&(token, it))?.at(time_ms));
-        self.rules.get(&token).is_some_and(|rules| rules.at(time_ms).freezable)
-            && freezes.any(|freeze| freeze.direction.stops_outgoing())
+        let records = targets.filter_map(|it| self.freezes.get(&(token, it)));
+        records.flat_map(|it| it.at(time_ms)).any(|freeze| freeze.direction.stops_outgoing())
     }
 
     /// Checks the postings of a transaction, and takes note of its rows.
@@ -39,7 +36,25 @@ impl Freezes {
                 self.taken += 1;
             }
         }
+        self.check_none_is_lost(entry);
         self.note(&entry.rows);
+    }
+
+    /// Checks that each freeze in force stays as it is, unless an action of `entry` lifts it.
+    fn check_none_is_lost(&self, entry: &Entry) {
+        let is_lifted = |id| {
+            entry.rows.iter().any(|row| {
+                matches!(&row.record, Record::Action(it)
+                    if matches!(it.action, AdminAction::Unfreeze { freeze, .. } if freeze == id))
+            })
+        };
+        for row in &entry.rows {
+            let Record::Freeze(after) = &row.record else { continue };
+            let before = self.freezes.get(&(after.token, after.target));
+            for freeze in before.into_iter().flat_map(|it| it.at(entry.record.time_ms)) {
+                assert!(after.freezes.contains(&freeze) || is_lifted(freeze.action), "{freeze:?}");
+            }
+        }
     }
 
     pub fn note(&mut self, rows: &[Row]) {
@@ -48,8 +63,6 @@ impl Freezes {
                 self.freezes.insert((it.token, it.target), (**it).clone());
             } else if let Record::Wallet(it) = &row.record {
                 self.owners.insert(it.id, it.owner);
-            } else if let Record::Token(it) = &row.record {
-                self.rules.extend(it.rules.as_deref().map(|rules| (it.id, rules.clone())));
             }
         }
     }

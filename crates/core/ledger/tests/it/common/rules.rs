@@ -38,7 +38,8 @@ fn reserved(ledger: &Ledger) -> Sums {
     for pending in pending_payments(ledger).filter(|pending| pending.status == PendingStatus::Open)
     {
         let sum = sums.entry((pending.from, pending.token)).or_default();
-        assert!(pending.captured < pending.amount, "an open hold has something to capture");
+        let is_emptied = pending.is_linked() && pending.taken.0 > 0;
+        assert!(pending.captured < pending.amount || is_emptied, "something is left to capture");
         *sum += pending.amount.0 - pending.captured.0 + (pending.fee.0 - pending.fee_paid.0);
     }
     // An escrow holds what is in flight, and the ledger's own tokens that are abroad.
@@ -100,6 +101,9 @@ fn check_chains(ledger: &Ledger) {
             assert_eq!(member.chain, head.id);
             let same = match (member.status, head.status) {
                 (PendingStatus::Posted(_), PendingStatus::Posted(_)) => true,
+                // A capture releases a hold that a seizure or reversal has emptied.
+                (PendingStatus::Voided, PendingStatus::Posted(_)) => member.amount.0 == 0,
+                (PendingStatus::Posted(_), PendingStatus::Voided) => head.amount.0 == 0,
                 (member, head) => member == head,
             };
             assert!(same, "a chain is settled as a whole");

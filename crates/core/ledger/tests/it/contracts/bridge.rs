@@ -258,7 +258,7 @@ fn a_bad_packet_is_refused_and_blocks_nothing() {
     };
     let cases = [
         (packet(1, RETURNING, alice, 101), EscrowExceeded),
-        (packet(2, RETURNING, bob, 1), TargetFrozen),
+        (packet(2, RETURNING, bob, 1), WalletUnavailable),
         (packet(3, RETURNING, "alice", 1), UnknownTargetWallet),
         (packet(4, "JPY", alice, 1), NotBridged),
         (packet(5, "transfer/kanjo-0/USD", alice, 1), NotBridged),

@@ -10,6 +10,8 @@ use kanjo_types::money::{
 use kanjo_types::{
     ActionId, Amount, Hash, Operation, PaymentId, ResultCode, TokenId, TransactionId,
 };
+use kanjo_types::record::RowKey;
+use kanjo_types::{Record, Table};
 
 fn role(text: &str) -> Role {
     match text {
@@ -169,9 +171,10 @@ impl ScenarioState {
     }
 
     /// Parses `freezes wallet bob in JPY both until 50`, `unfreezes user bob in JPY` or `freezes
-    /// all in JPY`.
+    /// all in JPY`. `lifting f` names a freeze, which is otherwise the target's oldest.
     fn freeze(&mut self, words: &mut Words<'_>) -> AdminAction {
         let until_ms = words.clause("until").map(ledger_time);
+        let named = words.clause("lifting").map(|name| self.action_id(name));
         let token = words.clause("in").expect("in which token");
         let target = match words.0[1..] {
             ["wallet", wallet, ..] => FreezeTarget::Wallet(self.wallet(wallet)),
@@ -188,7 +191,12 @@ impl ScenarioState {
         if words.0[0] == "freezes" {
             AdminAction::Freeze { token, target, direction, until_ms }
         } else {
-            AdminAction::Unfreeze { token, target }
+            let oldest = match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target))
+            {
+                Some(Record::Freeze(record)) => record.freezes.first().map(|it| it.action),
+                _ => None,
+            };
+            AdminAction::Unfreeze { token, target, freeze: named.or(oldest).unwrap_or_default() }
         }
     }
 

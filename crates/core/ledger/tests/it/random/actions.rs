@@ -186,14 +186,14 @@ impl Run {
 
     /// Lifts one of the existing freezes.
     fn unfreeze(&self, plan: &Plan) -> Option<(AdminAction, Vec<ReversalEvidence>)> {
-        let frozen: Vec<(TokenId, FreezeTarget)> = records(&self.chain.ledger, Table::Freezes)
+        let frozen: Vec<_> = records(&self.chain.ledger, Table::Freezes)
             .filter_map(|record| match record {
-                Record::Freeze(one) if one.freeze.is_some() => Some((one.token, one.target)),
+                Record::Freeze(one) => Some((one.token, one.target, one.freezes.last()?.action)),
                 _ => None,
             })
             .collect();
-        let (token, target) = one_of(&frozen, plan.pick)?;
-        Some((AdminAction::Unfreeze { token, target }, Vec::new()))
+        let (token, target, freeze) = one_of(&frozen, plan.pick)?;
+        Some((AdminAction::Unfreeze { token, target, freeze }, Vec::new()))
     }
 
     /// Returns the token's charter, or a variation of it that may be more lenient or stricter.

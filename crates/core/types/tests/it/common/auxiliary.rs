@@ -67,12 +67,12 @@ fn pending() -> impl Strategy<Value = Record> {
     ];
     let payment = (token(), wallet(), wallet(), amount(), amount(), text(20));
     let chain = (pending_id(), vec(pending_id(), 0..3), of(user()));
-    let (times, changes) = (any::<[u64; 3]>(), ([(); 4].map(|()| amount()), any::<(u8, bool)>()));
+    let (times, changes) = (any::<[u64; 3]>(), ([(); 5].map(|()| amount()), any::<(u8, bool)>()));
     (pending_id(), links(), payment, times, chain, status, changes).prop_map(
         |(id, links, payment, times, (chain, members, agent), status, changes)| {
             let (token, from, to, amount, fee, reference) = payment;
             let [created_ms, expires_ms, counted_ms] = times;
-            let ([tolerance, captured, fee_paid, counted], (changes, disputed)) = changes;
+            let ([tolerance, captured, fee_paid, counted, taken], (changes, disputed)) = changes;
             Record::Pending(Box::new(PendingRecord {
                 id,
                 links,
@@ -95,6 +95,7 @@ fn pending() -> impl Strategy<Value = Record> {
                 counted_ms,
                 changes,
                 disputed,
+                taken,
             }))
         },
     )
@@ -226,8 +227,8 @@ fn action_record() -> impl Strategy<Value = Record> {
     ];
     let what = (action_id(), links(), action(), reason(), any::<u64>());
     let who = (user(), vec(user(), 0..3), of(user()));
-    (what, who, hash(), hash(), status).prop_map(
-        |(what, (maker, agreed, rejected_by), authority, token_record, status)| {
+    (what, who, [hash(), hash(), hash()], status).prop_map(
+        |(what, (maker, agreed, rejected_by), [authority, token_record, replaces], status)| {
             let (id, links, action, reason, expires_ms) = what;
             Record::Action(Box::new(ActionRecord {
                 id,
@@ -240,6 +241,7 @@ fn action_record() -> impl Strategy<Value = Record> {
                 expires_ms,
                 authority,
                 token_record,
+                replaces,
                 status,
             }))
         },
@@ -274,11 +276,11 @@ fn terms() -> impl Strategy<Value = Record> {
 }
 
 fn freeze() -> impl Strategy<Value = Record> {
-    let freeze = (direction(), any::<Option<u64>>())
-        .prop_map(|(direction, until_ms)| Freeze { direction, until_ms });
-    (token(), freeze_target(), links(), of(freeze), action_id(), reason()).prop_map(
-        |(token, target, links, freeze, action, reason)| {
-            let record = FreezeRecord { token, target, links, freeze, action, reason };
+    let freeze = (action_id(), direction(), any::<Option<u64>>())
+        .prop_map(|(action, direction, until_ms)| Freeze { action, direction, until_ms });
+    (token(), freeze_target(), links(), vec(freeze, 0..3), action_id()).prop_map(
+        |(token, target, links, freezes, action)| {
+            let record = FreezeRecord { token, target, links, freezes, action };
             Record::Freeze(Box::new(record))
         },
     )

@@ -189,8 +189,8 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
                 until_ms
             }
         ),
-        (token(), freeze_target())
-            .prop_map(|(token, target)| AdminAction::Unfreeze { token, target }),
+        (token(), freeze_target(), action_id())
+            .prop_map(|(token, target, freeze)| AdminAction::Unfreeze { token, target, freeze }),
         (token(), wallet(), any::<bool>(), any::<u8>(), amount(), amount()).prop_map(
             |(token, wallet, approved, class, credit, floor)| AdminAction::SetTerms {
                 token,

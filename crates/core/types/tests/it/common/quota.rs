@@ -5,6 +5,7 @@ use super::*;
 use kanjo_types::RelationId;
 use kanjo_types::money::Reason;
 use kanjo_types::quota::*;
+use kanjo_types::record::auxiliary::RevocationRecord;
 use proptest::option::of;
 use proptest::sample::select;
 
@@ -56,8 +57,10 @@ pub fn record() -> impl Strategy<Value = Record> {
                 Record::Suspension(Box::new(record))
             }
         ),
-        (user(), links(), any::<u64>()).prop_map(|(user, links, revoked_ms)| {
-            kanjo_types::record::auxiliary::RevocationRecord { user, links, revoked_ms }.into()
-        }),
+        (user(), links(), any::<(u64, bool)>()).prop_map(
+            |(user, links, (revoked_ms, used_exemption))| {
+                RevocationRecord { user, links, revoked_ms, used_exemption }.into()
+            }
+        ),
     ]
 }

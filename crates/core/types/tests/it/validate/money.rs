@@ -457,7 +457,11 @@ fn actions() -> Vec<Scenario> {
         ),
         ("audit", order(audit), None),
         ("freeze", order(freeze), None),
-        ("unfreeze", order(AdminAction::Unfreeze { token: TOKEN, target }), None),
+        (
+            "unfreeze",
+            order(AdminAction::Unfreeze { token: TOKEN, target, freeze: ActionId([1; 16]) }),
+            None,
+        ),
     ]
 }
 

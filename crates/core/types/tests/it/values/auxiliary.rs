@@ -60,6 +60,7 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
         counted_ms: 1_767_225_660_000,
         changes: 1,
         disputed: false,
+        taken: Amount(7),
     }))
 }
 
@@ -169,6 +170,7 @@ fn action_record(action: kanjo_types::money::AdminAction, status: ActionStatus) 
         expires_ms: LATER_MS,
         authority: filled(0xa5),
         token_record: filled(0xa6),
+        replaces: filled(0xa7),
         status,
     }))
 }
@@ -176,12 +178,14 @@ fn action_record(action: kanjo_types::money::AdminAction, status: ActionStatus) 
 fn administration() -> Vec<(&'static str, Record)> {
     let (_, user, wallet, _) = ids();
     let token = TokenId(1);
-    let freeze = |target, freeze| {
-        let (action, reason) = (action_id(), reason());
-        let record = FreezeRecord { token, target, links: links(2), freeze, action, reason };
+    let freeze = |target, freezes: &[Freeze]| {
+        let (freezes, action) = (freezes.to_vec(), action_id());
+        let record = FreezeRecord { token, target, links: links(2), freezes, action };
         Record::Freeze(Box::new(record))
     };
-    let outgoing = Freeze { direction: Direction::Outgoing, until_ms: Some(LATER_MS) };
+    let outgoing =
+        Freeze { action: action_id(), direction: Direction::Outgoing, until_ms: Some(LATER_MS) };
+    let both = Freeze { direction: Direction::Both, until_ms: None, ..outgoing };
     let terms = TermsRecord {
         wallet,
         token,
@@ -212,10 +216,10 @@ fn administration() -> Vec<(&'static str, Record)> {
         ("done action", action(ActionStatus::Done)),
         ("rejected action", action(ActionStatus::Rejected)),
         ("terms", Record::Terms(Box::new(terms))),
-        ("frozen wallet", freeze(FreezeTarget::Wallet(wallet), Some(outgoing))),
-        ("frozen user", freeze(FreezeTarget::User(user), Some(outgoing))),
-        ("frozen token", freeze(FreezeTarget::Token, Some(outgoing))),
-        ("ended freeze", freeze(FreezeTarget::Token, None)),
+        ("frozen wallet", freeze(FreezeTarget::Wallet(wallet), &[outgoing])),
+        ("frozen user", freeze(FreezeTarget::User(user), &[outgoing])),
+        ("frozen token", freeze(FreezeTarget::Token, &[outgoing, both])),
+        ("ended freeze", freeze(FreezeTarget::Token, &[])),
         ("attribute", attribute(None)),
         ("erased attribute", attribute(Some(LATER_MS))),
     ]

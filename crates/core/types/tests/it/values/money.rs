@@ -130,7 +130,10 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
                 until_ms: None,
             },
         ),
-        ("action: unfreeze", AdminAction::Unfreeze { token, target: FreezeTarget::Token }),
+        (
+            "action: unfreeze",
+            AdminAction::Unfreeze { token, target: FreezeTarget::Token, freeze: action_id() },
+        ),
         (
             "action: set_terms",
             AdminAction::SetTerms { token, wallet, approved: true, class: 1, credit, floor },

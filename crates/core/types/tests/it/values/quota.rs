@@ -52,6 +52,10 @@ pub fn records() -> Vec<(&'static str, Record)> {
     vec![
         ("quota", Record::Quota(Box::new(quota))),
         ("suspension", Record::Suspension(Box::new(suspension))),
-        ("revocation", RevocationRecord { user: user(), links, revoked_ms: LATER_MS }.into()),
+        (
+            "revocation",
+            RevocationRecord { user: user(), links, revoked_ms: LATER_MS, used_exemption: true }
+                .into(),
+        ),
     ]
 }

@@ -47,7 +47,7 @@ fn freeze_and_unfreeze() {
     assert_eq!(code(&bench.run(&["ann"], vec![transfer.clone()])), ResultCode::SourceFrozen);
     assert_eq!(code(&bench.order(&["bank"], action)), ResultCode::AlreadyFrozen);
     let target = FreezeTarget::Wallet(bench.wallet("ann"));
-    let unfreeze = AdminAction::Unfreeze { token: TOKEN, target };
+    let unfreeze = AdminAction::Unfreeze { token: TOKEN, target, freeze: record.id };
     assert_eq!(code(&bench.order(&["bank"], unfreeze.clone())), ResultCode::Ok);
     assert_eq!(code(&bench.order(&["bank"], unfreeze)), ResultCode::NotFrozen);
     assert_eq!(code(&bench.run(&["ann"], vec![transfer])), ResultCode::Ok);
@@ -106,7 +106,7 @@ fn entities_referenced_by_an_action_must_exist() {
     let mut bench = TestLedger::new(&NAMES, Policy { reversal, ..freezable() });
     let (token, wallet, user) = (TOKEN, WalletId([9; 16]), UserId([9; 16]));
     let amount = Amount(1);
-    let frozen = |target| AdminAction::Unfreeze { token, target };
+    let frozen = |target| AdminAction::Unfreeze { token, target, freeze: ActionId::default() };
     let nobody = Grant { role: Role::Issuer, holders: vec![user], threshold: 1 };
     let access =
         Box::new(bench.ledger.users().get(&bench.user("eve")).expect("known").access.clone());
