@@ -30,7 +30,7 @@ use kanjo_proof::{ProofFile, TrustPolicy};
 use kanjo_types::money::{ActionRequest, AdminAction, Direction, FreezeTarget, Leg, Reason};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{Amount, Operation, OrderId, TokenId, UserId, WalletId};
+use kanjo_types::{ActionId, Amount, Operation, OrderId, TokenId, UserId, WalletId};
 use serde::Serialize;
 use serde_json::json;
 use std::num::ParseIntError;
@@ -321,20 +321,22 @@ impl<'a> Demo<'a> {
         Ok((id, now))
     }
 
-    fn order_freeze(&self, action: AdminAction, code: &str) -> CliResult {
+    fn order_freeze(&self, action: AdminAction, code: &str) -> CliResult<ActionId> {
         let reason = Reason { code: code.to_owned(), reference: "case 7".to_owned() };
         let request = Box::new(ActionRequest { action, reason, expires_ms: now_ms() + 3_600_000 });
-        self.in_financial(ISSUER, Operation::Action { request, evidence: Vec::new() })
+        let operations = vec![Operation::Action { request, evidence: Vec::new() }];
+        let id = self.network.submit(&self.network.financial, &[ISSUER], operations)?;
+        Ok(ActionId::derive(id, 0, 0))
     }
 
     fn refusal(&mut self, before: [Holdings; 2]) -> CliResult<OrderId> {
         let (token, target) = (DEPOSIT_TOKEN, FreezeTarget::Wallet(self.alice.wallet));
-        self.order_freeze(
+        let freeze = self.order_freeze(
             AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None },
             "FRAUD",
         )?;
         let (id, progress, mut notes) = self.order("two more")?;
-        self.order_freeze(AdminAction::Unfreeze { token, target }, "CLEARED")?;
+        self.order_freeze(AdminAction::Unfreeze { token, target, freeze }, "CLEARED")?;
         let now @ [alice, shop] = self.holdings()?;
         let result = progress.latest().and_then(|view| view.order.result);
         let text = format!(
@@ -348,7 +350,7 @@ impl<'a> Demo<'a> {
         ));
         self.record(
             "refusal",
-            result == Some(ResultCode::SourceFrozen) && now == before,
+            result == Some(ResultCode::WalletUnavailable) && now == before,
             text,
             now,
             &notes,

@@ -210,6 +210,9 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     fixture.refused("token policy set VSM --freezable", "against_charter");
     fixture.refused("token policy set EUR --fee-bp 50", "nothing_changed");
     fixture.usage("token policy set EUR --clawback claim");
+    fixture.refused(&format!("token policy set EUR --fee-bp 40 {both}"), "change_conflict");
+    let withdrawn = fixture.json(&format!("token policy set EUR --withdraw {both}"));
+    assert_eq!(withdrawn["scheduled_policy"], Value::Null);
     fixture.usage(&format!("{EUR} --fee-bp 5"));
     fixture.usage(&format!("{EUR} --class weight=3"));
 
@@ -340,7 +343,15 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     assert!(
         fixture.run_ok("wallet show cleo").contains("incoming and outgoing payments are frozen")
     );
-    fixture.refused("freeze cleo --token EUR --reason FRAUD --as alice --as bob", "already_frozen");
+    let again = "freeze cleo --token EUR --reason FRAUD --as alice --as bob";
+    fixture.refused(&format!("{again} --reference \"case 7\""), "already_frozen");
+    let second = id(&fixture.json(again), "action").to_owned();
+    assert_eq!(fixture.run_ok("freeze list EUR").matches("FRAUD").count(), 2);
+    let lift = "unfreeze cleo --token EUR --as alice --as bob";
+    fixture.refused(lift, "ambiguous_freeze");
+    let lift = format!("{lift} --freeze {second}");
+    assert!(fixture.run_ok(&lift).contains("still frozen"));
+    fixture.refused("pay cleo bob 1 --token EUR", "source_frozen");
     fixture.refused(&format!("action reject {action} --as bob"), "action_closed");
     fixture.run_ok("unfreeze cleo --token EUR --as alice --as bob");
     fixture.refused("freeze cleo --token VSM --reason FRAUD", "policy_forbids");

@@ -143,7 +143,7 @@ fn a_dry_run_needs_no_key_records_nothing_and_says_what_it_skipped() {
     fixture.usage("token issue EUR shop 7 --reason SUPPLY --dry-run");
     fixture.usage("pay alice shop 1 --token EUR --idempotency-key k --dry-run");
     let to_frozen = "pay alice frozen 1 --token EUR --dry-run";
-    fixture.refused(to_frozen, "target_frozen");
+    fixture.refused(to_frozen, "wallet_unavailable");
     assert_eq!(fixture.json("status")["height"], height);
 
     fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");

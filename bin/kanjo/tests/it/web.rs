@@ -82,7 +82,7 @@ fn the_sample_keeps_paying_after_a_restart_and_verifies() {
         });
         let pay = ["--home", "kanjo-dev/home", "--node", &api, "pay", "aiko", "taro", "5"];
         let paid = kanjo(at, &pay).args(["--token", "EJPY"]).output().unwrap();
-        assert!(String::from_utf8_lossy(&paid.stdout).contains("target_frozen"), "{paid:?}");
+        assert!(String::from_utf8_lossy(&paid.stdout).contains("wallet_unavailable"), "{paid:?}");
         node.terminate();
     }
     assert!(kanjo(at, &["verify", "--data", "kanjo-dev"]).output().unwrap().status.success());

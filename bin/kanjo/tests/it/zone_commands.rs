@@ -196,7 +196,7 @@ fn a_payment_is_delivered_returned_with_the_banks_reason_or_reported_as_unknown(
     assert_eq!(held(), [16_990, 2, 998]);
 
     shell.ok("financial", "freeze alice --token JPY --reason FRAUD");
-    assert_eq!(shell.fails("retail", buy, (1, "source_frozen"))["status"], "returned");
+    assert_eq!(shell.fails("retail", buy, (1, "wallet_unavailable"))["status"], "returned");
     shell.ok("financial", "unfreeze alice --token JPY --reason CLEARED");
     shell.fails("retail", &format!("{buy} --max-fee 9"), (1, "fee_too_high"));
     shell.fails("financial", buy, (1, "not_mirrored"));

@@ -204,6 +204,8 @@ impl Viewer<'_> {
             || signers(body).any(|signer| self.is(signer))
             || written.any(|record| match record {
                 Record::Row(row) => self.may_select(rows, row.relation),
+                // A user knows of its suspension, but may not read the row with the reason.
+                Record::Suspension(it) => self.is(it.user),
                 _ => record.concerns(&ViewerAudience { viewer: self, rows }),
             })
     }

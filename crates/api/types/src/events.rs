@@ -201,7 +201,8 @@ pub struct Event {
     /// The freeze, in `*.frozen` and `*.unfrozen`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub freeze: Option<Box<EventFreeze>>,
-    /// The reason that was given for a freeze or a suspension, or for ending one.
+    /// The reason that was given for a freeze or a suspension, or for ending one. Only officers
+    /// get it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Reason>)]
     pub justification: Option<Box<Reason>>,

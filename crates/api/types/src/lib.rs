@@ -47,13 +47,13 @@ use kanjo_types::block::TokenAmount;
 use kanjo_types::money::{Direction, Role};
 use kanjo_types::outcome::{Refusal, ResultCode};
 use kanjo_types::policy::{Policy, ScheduledPolicy};
-use kanjo_types::quota::{Quotas, SuspensionRecord};
+use kanjo_types::quota::Quotas;
 use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::Freeze;
 use kanjo_types::transaction::SignedTransaction;
 use kanjo_types::{
-    Amount, Certificate, ChainId, Hash, Header, SignedAmount, TokenId, TransactionId, UserId,
-    WalletId,
+    ActionId, Amount, Certificate, ChainId, Hash, Header, SignedAmount, TokenId, TransactionId,
+    UserId, WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -303,6 +303,9 @@ pub enum FreezeScope {
 /// A freeze that is in force on a balance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FreezeView {
+    /// The action that imposed it. Lifting the freeze names this id.
+    #[schema(value_type = schema::ActionId)]
+    pub action: ActionId,
     /// What is frozen.
     pub scope: FreezeScope,
     /// The payments that are blocked.
@@ -370,8 +373,20 @@ pub struct UserView {
     /// The user's usage and limits; absent for an operator, who has none.
     pub quotas: Option<QuotasView>,
     /// The suspension in force, if any.
-    #[schema(value_type = Option<schema::SuspensionRecord>)]
-    pub suspension: Option<SuspensionRecord>,
+    pub suspension: Option<SuspensionView>,
+}
+
+/// A suspension that is in force.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SuspensionView {
+    /// Its start, in milliseconds since 1970-01-01 UTC.
+    pub since_ms: u64,
+    /// The operator who ordered it.
+    #[schema(value_type = schema::UserId)]
+    pub operator: UserId,
+    /// The justification; null without the scope `read-all`.
+    #[schema(value_type = Option<schema::Reason>)]
+    pub reason: Option<kanjo_types::money::Reason>,
 }
 
 /// A user's usage and limits, each by resource.
@@ -430,7 +445,7 @@ pub struct TokenView {
     /// The holders of each of the token's six roles, in role order.
     #[serde(default)]
     pub authorities: Vec<AuthorityView>,
-    /// The active freeze of the whole token, if any.
+    /// The freeze of the whole token that ends last, if any is in force.
     #[schema(value_type = Option<schema::Freeze>)]
     #[serde(default)]
     pub frozen: Option<Freeze>,

@@ -28,7 +28,7 @@ stand_ins! {
     Measurement MemberKind MemberStatus Membership MembershipProof NettingId Operation PaymentId
     PendingId Policy PostingKind ProofFile PublicKey QuorumRules Quotas Record Refusal ResultCode
     ReversalEvidence Role ScheduleId ScheduledPolicy Side SignedAmount SignedTransaction
-    SuspensionRecord Table TokenAmount TokenId TransactionBody TransactionId UserId WalletId
+    Table TokenAmount TokenId TransactionBody TransactionId UserId WalletId
     ClientId ClientStatus ClientTrust Leg OrderId Payee SubBlock
     Reason ScheduleStatus PaymentRequestId PaymentRequestStatus
     Date DayCount Rounding InterestTerms InterbankTerms InterbankFlow UpgradeLock

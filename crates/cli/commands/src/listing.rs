@@ -71,15 +71,25 @@ fn check_kind(table: Table, subject: Subject) -> CliResult {
 pub fn print_page(
     ctx: &Context,
     page: &RecordPage,
-    mut table: TextTable,
+    table: TextTable,
     row: impl Fn(&Record) -> Option<Vec<String>>,
+) -> CliResult {
+    print_rows(ctx, page, table, page.records.iter().filter_map(|view| row(&view.record)))
+}
+
+/// Prints a page as JSON, or as a table with these rows.
+pub fn print_rows(
+    ctx: &Context,
+    page: &RecordPage,
+    mut table: TextTable,
+    rows: impl IntoIterator<Item = Vec<String>>,
 ) -> CliResult {
     ctx.output(page, || {
         if page.records.is_empty() && page.next_cursor.is_none() {
             say!("None.");
             return;
         }
-        for cells in page.records.iter().filter_map(|view| row(&view.record)) {
+        for cells in rows {
             table.row(cells);
         }
         table.print();

@@ -13,7 +13,9 @@ use crate::submit::{
 };
 use clap::Args;
 use kanjo_client::{Optional as _, now_ms};
-use kanjo_types::money::{ActionRequest, AdminAction, Reason, ReversalEvidence, Role, Scope};
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Condition, Reason, ReversalEvidence, Role, Scope,
+};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{ActionId, Amount, Operation, Record, UserId};
@@ -28,8 +30,7 @@ pub struct ProposalArgs {
     /// freezes, reversals and seizures.
     #[arg(long, value_name = "CODE")]
     pub reason: Option<String>,
-    /// Case number or similar, at most 64 bytes. It is public and permanent: do not include
-    /// personal data.
+    /// Case number or similar, at most 64 bytes. It is permanent: do not include personal data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     pub reference: String,
     /// The proposer; repeat for holders who sign together. Default: the first role holder with a
@@ -185,10 +186,21 @@ pub fn order(
     let evidence = if approvers.missing(&signers) == 0 { evidence } else { Vec::new() };
     let expires_in = millis(args.expires_in);
     let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
+    let condition = unchanged_terms(session, &order.action, &args.sign);
     let operation = Operation::Action { request: Box::new(order), evidence };
-    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
+    let operations = std::iter::once(operation).chain(condition).collect();
+    let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
     let id = ActionId::derive(sent.id(), operation_number(&signers, 0), 0);
     fetch_outcome(session, sent, id)
+}
+
+/// Returns the condition that keeps a draft of new terms from overwriting a change made before it
+/// is submitted. The ledger does the same for a proposal.
+fn unchanged_terms(session: &Session, action: &AdminAction, sign: &SignArgs) -> Option<Operation> {
+    let AdminAction::SetTerms { token, wallet, .. } = *action else { return None };
+    let (key, height) = (RowKey::wallet_state(wallet, token), session.status.height);
+    let condition = Condition::Unchanged { table: Table::Terms, from: key, to: key, height };
+    sign.draft.is_some().then_some(Operation::Require { condition })
 }
 
 /// Options that select a proposal and the users who sign.

@@ -906,8 +906,9 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             direction_text(*direction),
             until_ms.map_or_else(String::new, |until| format!(", until {}", utc(until)))
         ),
-        AdminAction::Unfreeze { token, target } => {
-            format!("unfreeze {} in {}", target_text(*target, labels), labels.symbol(*token))
+        AdminAction::Unfreeze { token, target, freeze } => {
+            let (target, symbol) = (target_text(*target, labels), labels.symbol(*token));
+            format!("unfreeze {target} in {symbol}, only the freeze {freeze}")
         }
         AdminAction::SetTerms { token, wallet, approved, class, credit, floor } => format!(
             "terms of {}: {}class {class}, credit {}, floor {}",

@@ -283,8 +283,10 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         "work_limit" => "split the transaction; reverse or seize a smaller amount at a time",
         "policy_forbids" => "see what the token permits: kanjo token show SYMBOL",
         "against_charter" => "see the limits set by the charter: kanjo token show SYMBOL",
-        "already_frozen" | "not_frozen" | "token_frozen" | "source_frozen" | "target_frozen" => {
-            "list the freezes: kanjo freeze list SYMBOL"
+        "already_frozen" | "too_many_freezes" | "not_frozen" | "token_frozen" | "source_frozen"
+        | "target_frozen" => "list the freezes: kanjo freeze list SYMBOL",
+        "change_conflict" => {
+            "to withdraw an announcement: kanjo token policy set SYMBOL --withdraw"
         }
         "not_approved" | "wallet_not_approved" => {
             "have the token's approver approve it: kanjo terms set WALLET --token SYMBOL --approve"

@@ -440,7 +440,8 @@ pub(super) async fn user(
     let read = |rows: &mut TrackedReader<'_>| {
         let at = rows.ledger.users().get(&id).ok_or_else(unknown)?.location();
         rows.track(at);
-        Ok((at, rows.label(LabelSubject::User(id)), rows.quotas(id), rows.suspension(id)))
+        let suspension = rows.suspension(id, caller.reads_ledger());
+        Ok((at, rows.label(LabelSubject::User(id)), rows.quotas(id), suspension))
     };
     let (at, label, quotas, suspension) = read_final(&api, read).await?;
     wait_indexed(&api).await?;

@@ -400,7 +400,10 @@ async fn hold_views(
     drafts: Vec<HoldDraft>,
 ) -> Result<Vec<HoldView>, ApiError> {
     let heights = drafts.iter().flat_map(|it| &it.captures).map(|it| it.row.height());
-    let height = heights.max().unwrap_or(0);
+    // The revocation behind a dispute may be in any block that has been executed.
+    let has_dispute = drafts.iter().any(|it| it.view.is_disputed);
+    let executed = has_dispute.then(|| api.reader.ledger.read().executed_height());
+    let height = heights.chain(executed).max().unwrap_or(0);
     wait_final(api, height).await?;
     read(api, caller, |history| drafts.into_iter().map(|it| Ok(history.hold_view(it)?)).collect())
         .await

@@ -4,7 +4,8 @@ use kanjo_api::accounts::LabelView;
 use kanjo_api::books::CategoryView;
 use kanjo_api::journal::booked_balance;
 use kanjo_api::{
-    AuthorityView, BalanceView, FreezeScope, FreezeView, QuotasView, TermsView, TokenView,
+    AuthorityView, BalanceView, FreezeScope, FreezeView, QuotasView, SuspensionView, TermsView,
+    TokenView,
 };
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
@@ -15,7 +16,7 @@ use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{Direction, FreezeTarget, Role, Scope};
 use kanjo_types::policy::Policy;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::auxiliary::Freeze;
+use kanjo_types::record::auxiliary::{Freeze, FreezeRecord};
 use kanjo_types::record::{AuxiliaryRecord, RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Record, TokenId, UserId, WalletId};
@@ -78,19 +79,15 @@ impl<'a> TrackedReader<'a> {
         matches!(closure, Some(Record::Closure(closure)) if closure.closed)
     }
 
-    /// Returns the suspension of a user that is in force.
-    pub(super) fn suspension(&mut self, user: UserId) -> Option<SuspensionRecord> {
-        match self.auxiliary_record(Table::Suspensions, RowKey::user(user))? {
-            Record::Suspension(record) if record.suspended => Some(record.as_ref().clone()),
-            _ => None,
-        }
-    }
-
-    fn freeze(&mut self, token: TokenId, target: FreezeTarget) -> Option<Freeze> {
-        match self.auxiliary_record(Table::Freezes, RowKey::freeze(token, target)) {
-            Some(Record::Freeze(record)) => record.at(self.time_ms),
-            _ => None,
-        }
+    /// Returns the suspension of a user that is in force, with its reason if `shows_reason`.
+    pub(super) fn suspension(
+        &mut self,
+        user: UserId,
+        shows_reason: bool,
+    ) -> Option<SuspensionView> {
+        let record = self.get::<SuspensionRecord>(RowKey::user(user)).filter(|it| it.suspended)?;
+        let reason = shows_reason.then(|| record.reason.clone());
+        Some(SuspensionView { since_ms: record.since_ms, operator: record.operator, reason })
     }
 
     fn policy(&self, row: &'a TokenRow) -> Option<&'a Policy> {
@@ -122,13 +119,18 @@ impl<'a> TrackedReader<'a> {
             (FreezeScope::User, FreezeTarget::User(owner)),
             (FreezeScope::Token, FreezeTarget::Token),
         ];
-        let view = |(scope, target)| {
-            let Freeze { direction, until_ms } = self.freeze(state.token, target)?;
-            // A freeze of the token also binds the other side of each payment.
-            let direction = if scope == FreezeScope::Token { Direction::Both } else { direction };
-            Some(FreezeView { scope, direction, until_ms })
-        };
-        targets.into_iter().filter_map(view).collect()
+        let mut views = Vec::new();
+        for (scope, target) in targets {
+            let record = self.get::<FreezeRecord>(RowKey::freeze(state.token, target));
+            for freeze in record.into_iter().flat_map(|it| it.at(self.time_ms)) {
+                let Freeze { action, direction, until_ms } = freeze;
+                // A freeze of the token also binds the other side of each payment.
+                let direction =
+                    if scope == FreezeScope::Token { Direction::Both } else { direction };
+                views.push(FreezeView { action, scope, direction, until_ms });
+            }
+        }
+        views
     }
 
     /// Returns a wallet's balance in one token.
@@ -138,10 +140,10 @@ impl<'a> TrackedReader<'a> {
         // A token without rules needs no further lookups.
         let policy = token.and_then(|token| self.policy(token));
         let terms = policy.and_then(|_| self.terms(state));
-        let freezable = policy.is_some_and(|policy| policy.freezable);
+        let rules = token.and_then(|token| token.record.rules.as_deref());
+        let freezable = rules.is_some_and(|rules| rules.charter.freezable);
         let freezes = if freezable { self.freezes(state, owner) } else { Vec::new() };
-        let directions = freezes.iter().map(|freeze| freeze.direction);
-        let frozen = directions.reduce(|a, b| if a == b { a } else { Direction::Both });
+        let frozen = freezes.iter().map(|freeze| freeze.direction).reduce(Direction::union);
         let extra = state.extra();
         let record = token.map(|token| &token.record);
         BalanceView {
@@ -170,8 +172,8 @@ impl<'a> TrackedReader<'a> {
         let rules = record.rules.as_deref();
         let scheduled = rules.and_then(|rules| rules.scheduled_policy.clone());
         let policy = self.policy(row).cloned().unwrap_or_default();
-        let frozen =
-            if policy.freezable { self.freeze(record.id, FreezeTarget::Token) } else { None };
+        let freezes = self.get::<FreezeRecord>(RowKey::freeze(record.id, FreezeTarget::Token));
+        let frozen = freezes.and_then(|it| it.longest_at(self.time_ms));
         TokenView {
             id: record.id,
             symbol: record.symbol.clone(),

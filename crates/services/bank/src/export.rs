@@ -37,7 +37,7 @@ fn iso_reason(code: &str) -> &'static str {
         "token_frozen" | "source_frozen" | "target_frozen" | "claim_open" => "AC06",
         "wallet_closed" => "AC04",
         "unknown_source_wallet" | "unknown_target_wallet" => "AC01",
-        "not_approved" | "not_wallet_owner" | "signer_suspended" => "AG01",
+        "not_approved" | "wallet_unavailable" | "not_wallet_owner" | "signer_suspended" => "AG01",
         "no_interbank_agreement" => "CNOR",
         "interbank_limit" => "AM23",
         "settlement_failed" | "interbank_unfunded" => "ED05",

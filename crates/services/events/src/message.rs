@@ -97,6 +97,7 @@ fn for_wallet(mut event: Event, wallet: WalletId) -> Event {
     event.entries.retain(|entry| entry.wallet == Some(wallet));
     event.entries.iter_mut().for_each(|entry| entry.label = None);
     event.withhold_reason(|payer| payer == wallet);
+    event.justification = None;
     if event.between_banks().is_some_and(|(payee, _)| payee != wallet) {
         event.switch_to_payers_bank();
     }

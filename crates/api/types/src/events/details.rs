@@ -57,7 +57,7 @@ pub enum EventType {
     /// An increase that the payer signed was not made. The hold is unchanged.
     #[serde(rename = "hold.increase_declined")]
     HoldIncreaseDeclined,
-    /// The agent returned a part of the held funds to the payer.
+    /// The agent returned a part of the held funds, or a seizure or reversal took it.
     #[serde(rename = "hold.decreased")]
     HoldDecreased,
     /// The expiry of a hold was postponed.
@@ -153,10 +153,10 @@ pub enum EventType {
     /// Money that cannot be refused reopened a closed wallet.
     #[serde(rename = "wallet.reopened")]
     WalletReopened,
-    /// A wallet was frozen in one token, or its freeze was changed.
+    /// A wallet got a freeze in one token.
     #[serde(rename = "wallet.frozen")]
     WalletFrozen,
-    /// A wallet's freeze was lifted.
+    /// One freeze of a wallet was lifted. Others may remain.
     #[serde(rename = "wallet.unfrozen")]
     WalletUnfrozen,
     /// A wallet's approval, class, credit limit or floor was set.
@@ -177,10 +177,10 @@ pub enum EventType {
     /// A user's suspension was ended.
     #[serde(rename = "user.resumed")]
     UserResumed,
-    /// All wallets of a user were frozen in one token, or that freeze was changed.
+    /// All wallets of a user got a freeze in one token.
     #[serde(rename = "user.frozen")]
     UserFrozen,
-    /// A user's freeze was lifted.
+    /// One freeze of a user was lifted. Others may remain.
     #[serde(rename = "user.unfrozen")]
     UserUnfrozen,
     /// A user revoked all standing authority.
@@ -204,10 +204,10 @@ pub enum EventType {
     /// An existing user's label was set.
     #[serde(rename = "user.labelled")]
     UserLabelled,
-    /// All wallets were frozen in a token, or that freeze was changed.
+    /// A whole token got a freeze.
     #[serde(rename = "token.frozen")]
     TokenFrozen,
-    /// A token's freeze was lifted.
+    /// One freeze of a token was lifted. Others may remain.
     #[serde(rename = "token.unfrozen")]
     TokenUnfrozen,
     /// An order between zones got a new status.
@@ -425,7 +425,14 @@ pub struct EventFreeze {
     /// Token id.
     #[schema(value_type = schema::TokenId)]
     pub token: TokenId,
-    /// The payments that are blocked; null if the freeze was lifted.
+    /// The action that imposed the freeze, which identifies it.
+    #[schema(value_type = schema::ActionId)]
+    pub action: kanjo_types::ActionId,
+    /// The payments that all freezes of the target block after the transaction; null if none is
+    /// left.
+    #[schema(value_type = Option<schema::Direction>)]
+    pub blocked: Option<Direction>,
+    /// The payments that this freeze blocks; null if it was lifted.
     #[schema(value_type = Option<schema::Direction>)]
     pub direction: Option<Direction>,
     /// Last time at which the freeze applies. It then lapses without an event.

@@ -189,12 +189,18 @@ pub struct HoldView {
     pub agent: Option<UserId>,
     /// Whether it is captured or released together with other holds.
     pub is_linked: bool,
+    /// Whether it is open, and its payer or another in its chain has revoked its standing authority
+    /// since. A capture then needs the signature of that payer or of an operator.
+    pub is_disputed: bool,
     /// Its amount after all increases and decreases, including what was captured.
     #[schema(value_type = schema::Amount)]
     pub amount: Amount,
     /// The amount that is still on hold, without its fee; 0 once it has ended.
     #[schema(value_type = schema::Amount)]
     pub remaining: Amount,
+    /// How much seizures and reversals have taken of what was on hold.
+    #[schema(value_type = schema::Amount)]
+    pub taken: Amount,
     /// How much its last capture may exceed `remaining`.
     #[schema(value_type = schema::Amount)]
     pub tolerance: Amount,

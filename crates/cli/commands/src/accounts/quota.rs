@@ -70,8 +70,7 @@ pub struct SuspensionArgs {
     /// Reason code: 1 to 16 characters from A-Z, 0-9 and _, such as FLOODING.
     #[arg(long, value_name = "CODE")]
     reason: String,
-    /// Case number or similar, at most 64 bytes. It is public and permanent: do not include
-    /// personal data.
+    /// Case number or similar, at most 64 bytes. It is permanent: do not include personal data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
     #[command(flatten)]

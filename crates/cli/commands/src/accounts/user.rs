@@ -361,11 +361,8 @@ fn show(ctx: &Context, user: &str) -> CliResult {
         }
         if let Some(suspension) = &view.suspension {
             let (since, by) = (utc(suspension.since_ms), session.user_label(suspension.operator));
-            say!(
-                "  {} since {since}, by {by} ({})",
-                bold("suspended"),
-                reason_text(&suspension.reason)
-            );
+            let reason = suspension.reason.as_ref().map(|it| format!(" ({})", reason_text(it)));
+            say!("  {} since {since}, by {by}{}", bold("suspended"), reason.unwrap_or_default());
         }
         for (position, wallet) in view.wallets.iter().enumerate() {
             let title = if position == 0 { "wallets" } else { "" };

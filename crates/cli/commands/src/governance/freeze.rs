@@ -2,14 +2,16 @@
 
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
-use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, order};
+use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, fetch_action, order};
 use kanjo_cli_kit::context::{Context, Session};
-use kanjo_cli_kit::describe::{Labels, direction_text, target_text};
+use kanjo_cli_kit::describe::{Labels, direction_text, reason_text, target_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, parse_when, utc};
-use kanjo_client::now_ms;
+use kanjo_client::{Optional as _, now_ms};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
-use kanjo_types::record::{Record, Table as LedgerTable};
+use kanjo_types::record::auxiliary::Freeze;
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
+use kanjo_types::{ActionId, TokenId};
 use serde_json::json;
 
 /// Options of `kanjo freeze`.
@@ -21,7 +23,8 @@ use serde_json::json;
     after_help = "Example:\n  kanjo freeze alice --token GBP --reason FRAUD --reference \"case 7\"\n  \
     kanjo freeze alice --user --token GBP --reason FRAUD --outgoing --until 30d\n  \
     kanjo freeze --token-wide --token GBP --reason INCIDENT\n  kanjo freeze list GBP\n\n\
-    A freeze blocks payments. It never takes funds, and holds can still be released."
+    A freeze blocks payments. It never takes funds, and holds can still be released. A target can\n\
+    have several freezes, and each ends only when it is lifted or expires."
 )]
 pub struct FreezeArgs {
     #[command(subcommand)]
@@ -74,13 +77,16 @@ struct TargetArgs {
 /// Options of `kanjo unfreeze`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo unfreeze alice --token GBP --reason CLEARED\n  \
-    kanjo unfreeze --token-wide --token GBP")]
+    kanjo unfreeze alice --token GBP --freeze kja1…\n  kanjo unfreeze --token-wide --token GBP")]
 pub struct UnfreezeArgs {
     #[command(flatten)]
     target: TargetArgs,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
+    /// The action that imposed the freeze. Required if the target has several.
+    #[arg(long, value_name = "ACTION")]
+    freeze: Option<ActionId>,
     #[command(flatten)]
     order: ProposalArgs,
 }
@@ -139,18 +145,55 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
     outcome.print(ctx, &session, &done)
 }
 
+/// Returns the proven freezes that are in force on a target.
+fn in_force(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Vec<Freeze>> {
+    match session.proven.record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
+        Some(Record::Freeze(record)) => Ok(record.at(now_ms()).collect()),
+        Some(_) => Err(listing::unexpected_record()),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Returns the freeze to lift if there is only one.
+fn only_freeze(session: &Session, freezes: &[Freeze]) -> CliResult<ActionId> {
+    match freezes {
+        [] => Err(CliError::new("not_frozen", "the target has no freeze in this token")
+            .hint("list the freezes: kanjo freeze list SYMBOL")),
+        [freeze] => Ok(freeze.action),
+        _ => {
+            let mut lines = vec!["the target has several freezes:".to_owned()];
+            for Freeze { action, direction, .. } in freezes {
+                let reason = reason_text(&fetch_action(session, *action)?.reason);
+                lines.push(format!("{action}  {} payments ({reason})", direction_text(*direction)));
+            }
+            Err(CliError::new("ambiguous_freeze", lines.join("\n  "))
+                .hint("name the one to lift with --freeze ACTION"))
+        }
+    }
+}
+
 /// Runs `kanjo unfreeze`.
 pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let target = args.target.resolve(&session)?;
-    let action = AdminAction::Unfreeze { token: token.id, target };
-    let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("CLEARED"))?;
+    let action = |freeze| AdminAction::Unfreeze { token: token.id, target, freeze };
+    let freezes = in_force(&session, token.id, target)?;
+    // A repeat must name the freeze that it has lifted, and not one that is left.
+    let earlier = earlier_action(ctx, &session, &action(ActionId::default()), &args.order)?;
+    let freeze = match (args.freeze, earlier) {
+        (Some(freeze), _) | (None, Some(AdminAction::Unfreeze { freeze, .. })) => freeze,
+        (None, _) => only_freeze(&session, &freezes)?,
+    };
+    let outcome = order(ctx, &session, action(freeze), Vec::new(), &args.order, Some("CLEARED"))?;
+    let others: Vec<_> = freezes.iter().map(|it| it.action).filter(|it| *it != freeze).collect();
     if ctx.json {
-        return ctx.output(&outcome.json(json!({ "target": target })), || {});
+        let extra = json!({ "target": target, "freeze": freeze, "other_freezes": others });
+        return ctx.output(&outcome.json(extra), || {});
     }
-    let labels = Labels::of(&session);
-    let target = bold(&format!("No longer frozen: {}", target_text(target, &labels)));
+    let head =
+        if others.is_empty() { "No longer frozen" } else { "One freeze lifted, still frozen" };
+    let target = bold(&format!("{head}: {}", target_text(target, &Labels::of(&session))));
     outcome.print(ctx, &session, &format!("{target} in {}.", token.symbol))
 }
 
@@ -159,6 +202,25 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
     let labels = Labels::of(&session);
     let page = listing::page(&session, LedgerTable::Freezes, list)?;
     let now = session.status.time_ms.max(now_ms());
+    let mut rows = Vec::new();
+    for view in page.records.iter().filter(|_| !ctx.json) {
+        let Record::Freeze(record) = &view.record else { return Err(listing::unexpected_record()) };
+        let subject = [labels.symbol(record.token), target_text(record.target, &labels)];
+        let mut add = |cells: [String; 4]| rows.push([&subject[..], &cells].concat());
+        if record.blocked_at(now).is_none() {
+            add(["no longer frozen", "", "", &record.action.to_string()].map(str::to_owned));
+        }
+        for Freeze { action, direction, until_ms } in record.at(now) {
+            // Only officers can read the action.
+            let found = session.client.record(LedgerTable::Actions, RowKey::item(action.0));
+            let reason = match found.optional()?.map(|view| view.record) {
+                Some(Record::Action(it)) => it.reason.code,
+                _ => String::new(),
+            };
+            let until = until_ms.map_or_else(String::new, utc);
+            add([direction_text(direction).to_owned(), until, reason, action.to_string()]);
+        }
+    }
     let table = Table::new(&[
         ("token", Align::Left),
         ("what", Align::Left),
@@ -167,20 +229,5 @@ fn show_list(ctx: &Context, list: &ListArgs) -> CliResult {
         ("reason", Align::Left),
         ("action", Align::Left),
     ]);
-    listing::print_page(ctx, &page, table, |record| match record {
-        Record::Freeze(freeze) => {
-            let in_force = freeze.at(now);
-            let shown = in_force.map_or("no longer frozen", |one| direction_text(one.direction));
-            let until = in_force.and_then(|one| one.until_ms).map_or_else(String::new, utc);
-            Some(vec![
-                labels.symbol(freeze.token),
-                target_text(freeze.target, &labels),
-                shown.to_owned(),
-                until,
-                freeze.reason.code.clone(),
-                freeze.action.to_string(),
-            ])
-        }
-        _ => None,
-    })
+    listing::print_rows(ctx, &page, table, rows)
 }

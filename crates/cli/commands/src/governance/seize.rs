@@ -19,8 +19,8 @@ use serde_json::json;
     kanjo seize mallory alice 500 --token GBP --reason COURT_ORDER --reference \"case 7\"\n  \
     kanjo seize mule alice 500 --token GBP --reason FRAUD --payment 9f3c…-0\n\n\
     The token must be seizable, and its reverser signs. A freeze does not stop a seizure. If the\n\
-    balance is too small, the wallet's holds are released, newest first. If the money makes good\n\
-    a payment, name that or its claim, so that it cannot go back a second time.")]
+    balance is too small, the rest comes from the wallet's holds, newest first. If the money makes\n\
+    good a payment, name that or its claim, so that it cannot go back a second time.")]
 pub struct SeizeArgs {
     /// The wallet that the money is taken from: id, local name or address.
     from: String,

@@ -367,9 +367,12 @@ fn print_tolerance(labels: &Labels<'_>, token: TokenId, tolerance: Amount) {
     }
 }
 
-/// Returns what to add to the status of a hold if some of its capture has gone back.
-fn returned_text(hold: &HoldView) -> String {
-    if hold.status.is_returned() {
+/// Returns what to add to the status of a hold if it is disputed, or some of its capture has gone
+/// back.
+fn remark(hold: &HoldView) -> String {
+    if hold.is_disputed {
+        ", disputed".to_owned()
+    } else if hold.status.is_returned() {
         format!(", {}", status_words(hold.status))
     } else {
         String::new()
@@ -382,29 +385,11 @@ struct Shown<'a> {
     /// The proven row. Its member `disputed` is replaced, because the row may predate the dispute.
     #[serde(flatten)]
     record: &'a PendingRecord,
-    /// `null` if the credential may not read the payer's rows.
-    disputed: Option<bool>,
+    disputed: bool,
     /// What is on hold, without its fee.
     remaining: Amount,
     /// The status and timeline, which are not proven.
     reported: &'a HoldView,
-}
-
-/// Returns whether a hold is open, and its payer has revoked its standing authority since. Returns
-/// `None` if the credential may not read that.
-fn is_disputed(session: &Session, record: &PendingRecord) -> CliResult<Option<bool>> {
-    if record.status != PendingStatus::Open {
-        return Ok(Some(false));
-    }
-    if record.disputed {
-        return Ok(Some(true));
-    }
-    let payer = match session.client.wallet(record.from) {
-        Err(error) if error.is_not_found() => return Ok(None),
-        wallet => wallet?.owner,
-    };
-    let key = RowKey::item(record.id.0);
-    listing::has_revoked_since(session, payer, LedgerTable::PendingPayments, key).map(Some)
 }
 
 fn show(ctx: &Context, id: PendingId) -> CliResult {
@@ -412,19 +397,13 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
     let record = read(&session, id)?;
     let labels = Labels::of(&session);
     let agents = users_of(&session, &record, Party::Agent)?;
-    let is_disputed = is_disputed(&session, &record)?;
     let reported = &session.client.hold(id)?;
     let remaining = record.remaining();
     ctx.output(
-        &json!(Shown { record: &record, disputed: is_disputed, remaining, reported }),
+        &json!(Shown { record: &record, disputed: reported.is_disputed, remaining, reported }),
         || {
             say!("Hold {}", bold(&id.to_string()));
-            let dispute = if is_disputed == Some(true) { ", disputed" } else { "" };
-            say!(
-                "  status   {}{dispute}{}",
-                status_text(&record, &labels),
-                returned_text(reported)
-            );
+            say!("  status   {}{}", status_text(&record, &labels), remark(reported));
             say!("  from     {}", session.wallet_label(record.from));
             say!("  to       {}", session.wallet_label(record.to));
             say!("  amount   {}", labels.money(record.token, record.amount));
@@ -434,6 +413,7 @@ fn show(ctx: &Context, id: PendingId) -> CliResult {
             let sums = [
                 ("fee", record.fee_paid, " paid"),
                 ("fee", fee_held, " held on top"),
+                ("taken", record.taken, " by seizures or reversals"),
                 ("refunded", reported.refunded, ""),
                 ("reversed", reported.reversed, ""),
             ];
@@ -489,7 +469,8 @@ fn list(ctx: &Context, args: &ListArgs) -> CliResult {
             let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
             let [amount, held, captured] =
                 [it.amount, it.remaining, it.captured].map(|sum| labels.money(it.token, sum));
-            let status = status_words(it.status);
+            let status =
+                if it.is_disputed { "disputed".to_owned() } else { status_words(it.status) };
             let name = external_id(it.label.as_ref());
             [it.id.to_string(), status, from, to, amount, held, captured, utc(it.expires_ms), name]
         });

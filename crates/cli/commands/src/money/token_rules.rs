@@ -21,7 +21,8 @@ pub enum PolicyCommand {
     /// Change a token's policy, within its charter (the policy that it was created with). Omitted
     /// settings stay unchanged.
     #[command(after_help = "Example:\n  kanjo token policy set GBP --fee-bp 3\n  \
-        kanjo token policy set GBP --drop freezable --drop fee\n\n\
+        kanjo token policy set GBP --drop freezable --drop fee\n  \
+        kanjo token policy set GBP --withdraw\n\n\
         A change that favours holders takes effect immediately. An unfavourable change takes\n\
         effect after the token's notice period. A change that exceeds the charter is rejected.")]
     Set(SetPolicyArgs),
@@ -37,6 +38,9 @@ pub struct SetPolicyArgs {
     /// Remove a part of the policy. Can be repeated.
     #[arg(long = "drop", value_name = "PART", value_enum, help_heading = "Policy")]
     dropped: Vec<PolicyPart>,
+    /// Withdraw the announced change. Until it takes effect or is withdrawn, no other is accepted.
+    #[arg(long, help_heading = "Policy")]
+    withdraw: bool,
     #[command(flatten)]
     order: ProposalArgs,
 }
@@ -73,7 +77,7 @@ pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
     let current = rules.map(|rules| rules.at(now_ms()).clone()).unwrap_or_default();
     let mut policy = args.policy.apply(&session, token.decimals, current.clone())?;
     args.dropped.iter().for_each(|part| part.drop_from(&mut policy));
-    if policy == current {
+    if policy == current && !(args.withdraw && token.scheduled_policy.is_some()) {
         return Err(CliError::new("nothing_changed", "the token already has this policy")
             .hint("see it with: kanjo token show SYMBOL"));
     }

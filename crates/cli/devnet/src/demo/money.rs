@@ -15,7 +15,7 @@ use kanjo_types::money::{
 };
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::signature::SecretKey;
-use kanjo_types::{Access, Amount, Operation, TokenId, TransactionId, UserId};
+use kanjo_types::{Access, ActionId, Amount, Operation, TokenId, TransactionId, UserId};
 use std::path::Path;
 
 /// Results of the freeze, reversal and bundle demonstrations.
@@ -96,19 +96,19 @@ fn order(
     action: AdminAction,
     code: &str,
     evidence: Vec<ReversalEvidence>,
-) -> CliResult {
+) -> CliResult<ActionId> {
     let reason = Reason { code: code.to_owned(), reference: "case 7".to_owned() };
     let order = ActionRequest { action, reason, expires_ms: now_ms() + 3_600_000 };
     let operation = Operation::Action { request: Box::new(order), evidence };
     require_success(submit(client, scenario, scenario.operator_id, &scenario.operator, operation)?)
-        .map(|_| ())
+        .map(|id| ActionId::derive(id, 0, 0))
 }
 
 fn freeze(screen: &Screen, client: &Client, scenario: &Scenario) -> CliResult<bool> {
     let token = token(JPY)?;
     let target = FreezeTarget::Wallet(person(scenario, 0)?.wallet);
     let action = AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None };
-    order(client, scenario, action, "FRAUD", Vec::new())?;
+    let freeze = order(client, scenario, action, "FRAUD", Vec::new())?;
     let outcome = pay(client, scenario, 0, 1)?;
     let result = match outcome {
         SubmitOutcome::Recorded { result, .. } => result,
@@ -116,7 +116,13 @@ fn freeze(screen: &Screen, client: &Client, scenario: &Scenario) -> CliResult<bo
             return Err(CliError::new(refusal.code(), refusal));
         }
     };
-    order(client, scenario, AdminAction::Unfreeze { token, target }, "CLEARED", Vec::new())?;
+    order(
+        client,
+        scenario,
+        AdminAction::Unfreeze { token, target, freeze },
+        "CLEARED",
+        Vec::new(),
+    )?;
     let passed = result == ResultCode::SourceFrozen;
     let text = format!("A frozen wallet's payment is refused: {}", result.code());
     screen.check(

@@ -217,10 +217,14 @@ impl EventScan<'_> {
         if !self.viewer.reads_ledger() {
             let (viewer, ledger) = (self.viewer, source.ledger.read());
             let rows = LedgerRows(&ledger);
-            facts.retain_mut(|Fact { event, row, .. }| {
+            facts.retain_mut(|Fact { event, row, reason_row, .. }| {
                 event.wallets.retain(|wallet| viewer.may_read_wallet(&rows, *wallet));
                 event.withhold_reason(|payer| viewer.may_read_wallet(&rows, payer));
+                event
+                    .justification
+                    .take_if(|_| !reason_row.is_some_and(|it| viewer.may_read(&rows, it)));
                 match row {
+                    Some(Record::Suspension(it)) => viewer.may_read_user(it.user),
                     Some(row) => viewer.may_read(&rows, row),
                     None => !event.wallets.is_empty() || !source.entry.result.is_ok(),
                 }

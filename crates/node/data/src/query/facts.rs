@@ -22,7 +22,7 @@ use kanjo_types::label::LabelSubject;
 use kanjo_types::money::{AdminAction, FreezeTarget, Reason, ReversalEvidence, Scope};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{
-    ActionStatus, FreezeRecord, PaymentRequestRecord, PaymentRequestStatus, PendingRecord,
+    ActionRecord, ActionStatus, PaymentRequestRecord, PaymentRequestStatus, PendingRecord,
     PendingStatus, RefundRecord, ScheduleRecord, ScheduleStatus,
 };
 use kanjo_types::stored::{Entry, Location};
@@ -52,9 +52,11 @@ pub(crate) struct Fact<'a> {
     /// The row that a client must be able to read. Without one, it must read one of the wallets,
     /// or know of the failed transaction.
     pub row: Option<&'a Record>,
+    /// The row that a client must be able to read to get the justification.
+    pub reason_row: Option<&'a Record>,
 }
 
-impl Fact<'_> {
+impl<'a> Fact<'a> {
     fn concerns(&mut self, wallets: impl IntoIterator<Item = WalletId>) -> &mut Self {
         for wallet in wallets {
             if !self.event.wallets.contains(&wallet) {
@@ -71,7 +73,8 @@ impl Fact<'_> {
         self
     }
 
-    fn justified_by(&mut self, reason: &Reason) -> &mut Self {
+    fn justified_by(&mut self, row: &'a Record, reason: &Reason) -> &mut Self {
+        self.reason_row = Some(row);
         self.event.justification = Some(Box::new(reason.clone()));
         self
     }
@@ -91,6 +94,7 @@ impl<'a> Source<'a> {
     pub(crate) fn facts(self) -> Vec<Fact<'a>> {
         let is_item = |it: &&Record| {
             matches!(it, Record::Pending(_) | Record::Schedule(_) | Record::Refund(_))
+                || matches!(it, Record::Freeze(_))
         };
         let items = self.rows().filter(is_item).filter_map(|it| Some((it.table_and_key()?, it)));
         let mut list = FactList { source: self, items: items.collect(), facts: Vec::new() };
@@ -150,6 +154,7 @@ impl<'a> Source<'a> {
             original: None,
             item: None,
             row: None,
+            reason_row: None,
         }
     }
 
@@ -308,7 +313,7 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
 /// The facts of a transaction so far.
 struct FactList<'a> {
     source: Source<'a>,
-    /// The holds, schedules and refunds that the transaction wrote.
+    /// The holds, schedules, refunds and freezes that the transaction wrote.
     items: BTreeMap<(Table, RowKey), &'a Record>,
     facts: Vec<Fact<'a>>,
 }
@@ -410,6 +415,12 @@ impl<'a> FactList<'a> {
                 if record.status == PendingStatus::Voided =>
             {
                 self.add_hold(EventType::HoldReleased, row, record)
+            }
+            // A seizure or reversal has left the hold open.
+            (EventType::HoldReleased, Some(row @ Record::Pending(record)))
+                if record.status == PendingStatus::Open =>
+            {
+                self.add_hold(EventType::HoldDecreased, row, record)
             }
             (_, Some(row @ Record::Pending(record))) if kind != EventType::FeeCharged => {
                 self.add_hold(kind, row, record)
@@ -583,7 +594,7 @@ impl<'a> FactList<'a> {
             Record::User(it) if it.version > 1 => self.add_user(Type::UserKeysChanged, row, it.id),
             Record::Suspension(it) => {
                 let kind = if it.suspended { Type::UserSuspended } else { Type::UserResumed };
-                self.add_user(kind, row, it.user).justified_by(&it.reason)
+                self.add_user(kind, row, it.user).justified_by(row, &it.reason)
             }
             Record::Revocation(it) => self.add_user(Type::UserAuthorityRevoked, row, it.user),
             Record::Authority(it) => {
@@ -591,7 +602,9 @@ impl<'a> FactList<'a> {
                 self.add_user(Type::UserGuardiansChanged, row, user)
             }
             Record::Action(it) => {
-                let AdminAction::Recover { user, .. } = it.action else { return None };
+                let AdminAction::Recover { user, .. } = it.action else {
+                    return self.add_freeze(row, it);
+                };
                 let kind = match it.status {
                     ActionStatus::Rejected => Type::UserRecoveryRejected,
                     _ if row.version() == 1 => Type::UserRecoveryRequested,
@@ -611,7 +624,6 @@ impl<'a> FactList<'a> {
             Record::Closure(it) if it.closed => self.add_wallet(Type::WalletClosed, row, it.wallet),
             Record::Closure(it) => self.add_wallet(Type::WalletReopened, row, it.wallet),
             Record::Terms(it) => self.add_wallet(Type::WalletTermsChanged, row, it.wallet),
-            Record::Freeze(it) => self.add_freeze(row, it),
             Record::Close(it) => self.add_close(row, it),
             _ => return None,
         })
@@ -631,25 +643,36 @@ impl<'a> FactList<'a> {
         fact.concerns([id])
     }
 
-    fn add_freeze(&mut self, row: &'a Record, record: &FreezeRecord) -> &mut Fact<'a> {
+    /// Adds the fact of an executed action that imposes or lifts a freeze. One version of the
+    /// target's row can result from several.
+    fn add_freeze(&mut self, row: &'a Record, record: &ActionRecord) -> Option<&mut Fact<'a>> {
         use EventType as Type;
-        let FreezeRecord { token, target, freeze, .. } = *record;
-        let pick = |frozen, unfrozen| if freeze.is_some() { frozen } else { unfrozen };
+        let (token, target, action, direction, until_ms) = match record.action {
+            _ if record.status != ActionStatus::Done => return None,
+            AdminAction::Freeze { token, target, direction, until_ms } => {
+                (token, target, record.id, Some(direction), until_ms)
+            }
+            AdminAction::Unfreeze { token, target, freeze } => (token, target, freeze, None, None),
+            _ => return None,
+        };
+        let freezes = self.item(Table::Freezes, RowKey::freeze(token, target))?;
+        let Record::Freeze(after) = freezes else { return None };
+        let blocked = after.blocked_at(self.source.entry.record.time_ms);
+        let pick = |frozen, unfrozen| if direction.is_some() { frozen } else { unfrozen };
         let fact = match target {
             FreezeTarget::Wallet(wallet) => {
-                self.add_wallet(pick(Type::WalletFrozen, Type::WalletUnfrozen), row, wallet)
+                self.add_wallet(pick(Type::WalletFrozen, Type::WalletUnfrozen), freezes, wallet)
             }
             FreezeTarget::User(user) => {
-                self.add_user(pick(Type::UserFrozen, Type::UserUnfrozen), row, user)
+                self.add_user(pick(Type::UserFrozen, Type::UserUnfrozen), freezes, user)
             }
             FreezeTarget::Token => {
-                self.add(pick(Type::TokenFrozen, Type::TokenUnfrozen), Some(row))
+                self.add(pick(Type::TokenFrozen, Type::TokenUnfrozen), Some(freezes))
             }
         };
-        let (direction, until_ms) =
-            (freeze.map(|it| it.direction), freeze.and_then(|it| it.until_ms));
-        fact.event.freeze = Some(Box::new(EventFreeze { token, direction, until_ms }));
-        fact.justified_by(&record.reason)
+        let freeze = EventFreeze { token, action, blocked, direction, until_ms };
+        fact.event.freeze = Some(Box::new(freeze));
+        Some(fact.justified_by(row, &record.reason))
     }
 
     fn add_close(&mut self, row: &'a Record, record: &CloseRecord) -> &mut Fact<'a> {

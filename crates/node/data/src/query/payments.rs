@@ -237,7 +237,8 @@ impl TransactionReader<'_> {
         let ledger = self.reader.ledger.read();
         let token = ledger.tokens().get(&hold.token);
         let token = token.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        let mut view = hold_view(*hold, &token.record, &drafts);
+        let is_disputed = ledger.is_disputed(&hold);
+        let mut view = HoldView { is_disputed, ..hold_view(*hold, &token.record, &drafts) };
         drop(ledger);
         view.timeline = hold_steps(&versions);
         if let Some(first) =
@@ -292,9 +293,11 @@ fn hold_view(hold: PendingRecord, token: &TokenRecord, captures: &[PaymentDraft]
         from: hold.from,
         to: hold.to,
         agent: hold.agent,
-        is_linked: hold.chain != hold.id || !hold.members.is_empty(),
+        is_linked: hold.is_linked(),
+        is_disputed: false,
         amount: hold.amount,
         remaining: hold.remaining(),
+        taken: hold.taken,
         tolerance: hold.tolerance,
         captured,
         refunded: returns.refunded,

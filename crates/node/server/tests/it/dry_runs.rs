@@ -75,15 +75,16 @@ fn a_customers_dry_run_does_not_depend_on_the_balance_freezes_or_terms_of_others
     let direction = Direction::Both;
     let frozen = AdminAction::Freeze { token, target, direction, until_ms: None };
     let mut true_results = vec![results(&it.bank.admin)];
-    for (author, change) in [
-        (2, it.pay(2, 3, FUNDS - 100)),
-        (0, action(limited, Vec::new())),
-        (0, action(frozen, Vec::new())),
+    // A freeze has the same code as the balance limit.
+    for (author, change, has_own_code) in [
+        (2, it.pay(2, 3, FUNDS - 100), true),
+        (0, action(limited, Vec::new()), true),
+        (0, action(frozen, Vec::new()), false),
     ] {
         it.run(author, [change]);
         assert_eq!(results(&customer), own);
         let found = results(&it.bank.admin);
-        assert!(!true_results.contains(&found), "{found:?}");
+        assert_eq!(!true_results.contains(&found), has_own_code, "{found:?}");
         true_results.push(found);
     }
 }

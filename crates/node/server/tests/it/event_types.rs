@@ -260,9 +260,8 @@ fn users_and_wallets_have_events_that_later_changes_leave_as_they_were() {
     for target in [FreezeTarget::Wallet(it.bank.ledger.wallets[1]), FreezeTarget::User(user)] {
         let freeze =
             AdminAction::Freeze { token, target, direction: Direction::Both, until_ms: None };
-        for order in [freeze, AdminAction::Unfreeze { token, target }] {
-            it.send(0, [action(order, Vec::new())]);
-        }
+        let freeze = kanjo_types::ActionId::derive(it.send(0, [action(freeze, Vec::new())]), 0, 0);
+        it.send(0, [action(AdminAction::Unfreeze { token, target, freeze }, Vec::new())]);
     }
     let reason = Reason { code: "KYC".to_owned(), reference: String::new() };
     it.send(0, [Operation::SuspendUser { user, reason: reason.clone() }]);

@@ -218,8 +218,6 @@ fn a_dry_run_has_one_movement_and_hides_the_banks_limit_from_a_customer() {
     let (target, direction) = (FreezeTarget::Wallet(to), Direction::Both);
     let freeze = AdminAction::Freeze { token: OTHER, target, direction, until_ms: None };
     it.run(0, [action(freeze, Vec::new())]);
-    assert!(
-        matches!(tried(admin, 100), (result, true, fees) if !result.is_ok() && fees.len() == 1)
-    );
+    assert_eq!(tried(admin, 100), (ResultCode::WalletUnavailable, true, vec![2, 2]));
     assert_eq!(tried(payer, 100), (ResultCode::Ok, false, vec![2, 2]));
 }

@@ -30,7 +30,7 @@ fn a_users_quotas_and_suspension_are_shown_and_proven() {
     let view = client.user(user).unwrap();
     let quotas = view.quotas.unwrap();
     assert_eq!((quotas.used.schedules, quotas.limits.schedules), (1, 7));
-    assert_eq!(view.suspension.unwrap().reason, reason);
+    assert_eq!(view.suspension.unwrap().reason.as_ref(), Some(&reason));
     for table in ["quotas", "suspensions"] {
         let record: Record = record(address, table, user).record;
         assert_eq!(list(address, table, user, 10), std::slice::from_ref(&record));

@@ -5,9 +5,12 @@ use crate::common::money::{self, EUR, action, pay, signed, sorted};
 use crate::common::{admin, request};
 use kanjo_auth::{ApiKey, Scope};
 use kanjo_types::label::LabelTarget;
-use kanjo_types::money::{AdminAction, Direction, FreezeTarget, Grant, Role};
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, Role,
+};
 use kanjo_types::record::RowKey;
-use kanjo_types::{ActionId, Operation, Table, TransactionId};
+use kanjo_types::transaction::Reserve;
+use kanjo_types::{ActionId, Amount, Operation, PendingId, Policy, Table, TransactionId};
 use serde_json::{Value, json};
 
 const SUSPECT: usize = 3;
@@ -82,7 +85,7 @@ fn a_freeze_shows_to_its_target_only_once_it_is_done_and_never_to_a_guardian() {
         run(&bank, 2, Operation::RejectAction { action: rejected });
         assert_same(&before, &lists(&bank, &suspect));
         run(&bank, 2, Operation::ApproveAction { action: done, evidence: Vec::new() });
-        assert_eq!(actions(&suspect, &of), [done]);
+        assert_eq!(actions(&suspect, &of), []);
         assert_eq!(actions(&all, &of), [done, rejected]);
     }
     assert_same(&guardian_before, &lists(&bank, &guardian));
@@ -99,6 +102,107 @@ fn a_freeze_shows_to_its_target_only_once_it_is_done_and_never_to_a_guardian() {
     ] {
         assert_eq!([status(&suspect, path.clone()), status(&all, path)], [expected, 200]);
     }
+    bank.node.stop().unwrap();
+}
+
+/// Starts a ledger in which the suspect has put all of its money on hold for user 1.
+fn start_with_hold() -> (Bank, PendingId) {
+    let (ledger, _, node) = money::start(5);
+    let bank = Bank { admin: admin(&ledger.data()), ledger, node };
+    let policy = Policy { freezable: true, seizable: true, ..Policy::default() };
+    money::create_token(&bank.ledger, &bank.admin, policy, Vec::new());
+    let from = bank.ledger.wallets[SUSPECT];
+    let balances = bank.admin.wallet(from).unwrap().balances;
+    let hold = Reserve {
+        token: EUR,
+        from,
+        to: bank.ledger.wallets[1],
+        amount: balances.iter().find(|it| it.token == EUR).unwrap().balance,
+        expires_ms: bank.admin.status().unwrap().time_ms + 3_600_000,
+        agent: None,
+        linked: false,
+        reference: String::new(),
+        tolerance: Amount::ZERO,
+    };
+    let id = PendingId::derive(run(&bank, SUSPECT, Operation::Reserve(hold)), 0, 0);
+    (bank, id)
+}
+
+fn seize_one(bank: &Bank) -> AdminAction {
+    let wallets = &bank.ledger.wallets;
+    AdminAction::Seize { token: EUR, from: wallets[SUSPECT], to: wallets[0], amount: Amount(1) }
+}
+
+#[test]
+fn only_officers_read_the_reason_for_a_freeze_a_seizure_or_a_suspension() {
+    let (bank, _) = start_with_hold();
+    let (user, wallet) = (bank.ledger.users[SUSPECT], bank.ledger.wallets[SUSPECT]);
+    let suspect = bank.key("suspect", &[Scope::ReadOwn], SUSPECT);
+    let all = bank.key("all", &[Scope::ReadAll], 0);
+    let reason = Reason { code: "LAUNDERING".to_owned(), reference: "report 17".to_owned() };
+    let order = |action| Operation::Action {
+        request: Box::new(ActionRequest { action, reason: reason.clone(), expires_ms: 0 }),
+        evidence: Vec::new(),
+    };
+    let freeze = |target| {
+        order(AdminAction::Freeze {
+            token: EUR,
+            target,
+            direction: Direction::Both,
+            until_ms: None,
+        })
+    };
+    let mut paths = vec![
+        "/v1/events?limit=1000".to_owned(),
+        format!("/v1/users/{user}"),
+        format!("/v1/records/actions?of={wallet}"),
+        format!("/v1/records/suspensions?of={user}"),
+        format!("/v1/records/suspensions/{user}/history"),
+        format!("/v1/proofs/records/suspensions/{user}?version=1"),
+    ];
+    for operation in [
+        order(seize_one(&bank)),
+        freeze(FreezeTarget::Wallet(wallet)),
+        freeze(FreezeTarget::Token),
+        Operation::SuspendUser { user, reason: reason.clone() },
+    ] {
+        let is_action = matches!(operation, Operation::Action { .. });
+        let id = run(&bank, 0, operation);
+        paths.extend([format!("/v1/transactions/{id}"), format!("/v1/proofs/transactions/{id}")]);
+        let action = format!("/v1/records/actions/{}", ActionId::derive(id, 0, 0));
+        paths.extend(is_action.then_some(action));
+    }
+    let read = |key, path: &str| bank.send(Some(key), "GET", path).json().to_string();
+    let shows =
+        |key, path: &str| ["LAUNDERING", "report 17"].map(|it| read(key, path).contains(it));
+    for path in &paths {
+        assert_eq!([shows(&suspect, path), shows(&all, path)], [[false; 2], [true; 2]], "{path}");
+    }
+    let key = RowKey::freeze(EUR, FreezeTarget::Wallet(wallet)).0;
+    let proof = format!("/v1/proofs/records/freezes/{key}?version=1");
+    assert!(read(&suspect, &proof).contains("both") && shows(&suspect, &proof) == [false; 2]);
+    let events = read(&suspect, &paths[0]);
+    assert!(
+        ["funds.seized", "wallet.frozen", "user.suspended"].iter().all(|it| events.contains(it))
+    );
+    bank.node.stop().unwrap();
+}
+
+#[test]
+fn a_merchant_sees_that_its_hold_is_reduced_or_disputed() {
+    let (bank, hold) = start_with_hold();
+    let merchant = bank.key("merchant", &[Scope::ReadOwn], 1);
+    let get = |path: &str| bank.send(Some(&merchant), "GET", path).json();
+    let status = || {
+        let view = get(&format!("/v1/holds/{hold}"));
+        json!([view["status"], view["taken"], view["is_disputed"]])
+    };
+    run(&bank, 0, action(seize_one(&bank), Vec::new()));
+    assert_eq!(status(), json!(["held", "1", false]));
+    let events = get("/v1/events?limit=1000");
+    assert_eq!(events["events"].as_array().unwrap().last().unwrap()["type"], "hold.decreased");
+    run(&bank, SUSPECT, Operation::RevokeAuthority { user: bank.ledger.users[SUSPECT] });
+    assert_eq!(status(), json!(["held", "1", true]));
     bank.node.stop().unwrap();
 }
 

@@ -130,6 +130,10 @@ pub(super) struct HoldDetails {
     hold: Hold,
     /// The time of its creation, in milliseconds since 1970-01-01 UTC.
     created_ms: u64,
+    /// Whether the payer has revoked its standing authority since, as after a theft of its key.
+    is_disputed: bool,
+    /// How much seizures and reversals have taken of what was on hold.
+    taken: Decimal,
     /// The part of the captured amount that was refunded.
     refunded: Decimal,
     /// The part of the captured amount that was reversed.
@@ -198,8 +202,7 @@ impl Manager {
         let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else {
             return Err(unknown());
         };
-        let is_linked = it.chain != it.id || !it.members.is_empty();
-        Ok((self.own_hold(it.from, it.to, it.agent, is_linked)?.ok_or_else(unknown)?, it))
+        Ok((self.own_hold(it.from, it.to, it.agent, it.is_linked())?.ok_or_else(unknown)?, it))
     }
 
     /// Returns the record of a hold whose payer's money the client may bind further, and the
@@ -298,6 +301,8 @@ impl Manager {
         Ok(Some(HoldDetails {
             hold,
             created_ms: view.created_ms,
+            is_disputed: view.is_disputed,
+            taken: decimal(view.taken),
             refunded: decimal(view.refunded),
             reversed: decimal(view.reversed),
             payments: view.payments,

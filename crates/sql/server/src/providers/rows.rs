@@ -363,6 +363,7 @@ fn pending_payments() -> RowTable {
             of!(Pending, pending => Value::units(pending.remaining())),
         ),
         column("tolerance", Kind::Units, of!(Pending, pending => Value::units(pending.tolerance))),
+        column("taken", Kind::Units, of!(Pending, pending => Value::units(pending.taken))),
     ];
     RowTable {
         name: "pending_payments",
@@ -587,23 +588,23 @@ fn freezes() -> RowTable {
             "direction",
             Kind::Text,
             of!(Freeze, freeze => {
-                Value::option(freeze.freeze, |freeze| Value::name(&freeze.direction))
+                Value::option(freeze.blocked_at(0), |direction| Value::name(&direction))
             }),
         ),
         optional(
             "until",
             Kind::Time,
             of!(Freeze, freeze => {
-                Value::option(freeze.freeze.and_then(|freeze| freeze.until_ms), Value::Time)
+                Value::option(freeze.longest_at(0).and_then(|freeze| freeze.until_ms), Value::Time)
             }),
         ),
         column(
             "in_force",
             Kind::Boolean,
-            of!(Freeze, freeze => Value::Boolean(freeze.freeze.is_some())),
+            of!(Freeze, freeze => Value::Boolean(!freeze.freezes.is_empty())),
         ),
         column("action", Kind::Text, of!(Freeze, freeze => Value::text(freeze.action))),
-        column("reason_code", Kind::Text, of!(Freeze, freeze => Value::text(&freeze.reason.code))),
+        column("freezes", Kind::Text, of!(Freeze, freeze => Value::json(&freeze.freezes))),
     ];
     RowTable {
         name: "freezes",
