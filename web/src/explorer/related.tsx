@@ -84,7 +84,8 @@ export function RelatedRows({ of, tables }: { of: string | number; tables: [ledg
     );
   };
   const status = ({ record }: ledger.RecordView) => {
-    if (record.table === "freeze") return term(record.freeze?.direction ?? "lifted");
+    if (record.table === "freeze")
+      return [...new Set(record.freezes.map((it) => term(it.direction)))].join(", ") || term("lifted");
     if (record.table === "bridge_transfer") return <TransferStatus {...record} />;
     return "status" in record && term(variantOf(record.status));
   };

@@ -127,8 +127,8 @@ function Freezes({ token }: { token: ledger.TokenId }) {
       live: true,
     },
   );
-  return data?.freezes.map(({ scope, direction, until_ms }) => (
-    <Alert key={scope} color="red" icon={<Snowflake />} title={t(`frozen.${direction}`)}>
+  return data?.freezes.map(({ action, scope, direction, until_ms }) => (
+    <Alert key={action} color="red" icon={<Snowflake />} title={t(`frozen.${direction}`)}>
       {t(`frozen.${scope}`)}{" "}
       {until_ms === null ? (
         t("frozen.indefinite")

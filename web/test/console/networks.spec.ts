@@ -108,7 +108,7 @@ test("a packet stays in flight while the relayer rests, and its order is then de
     await expect(page.getByText("1 in flight")).toBeVisible();
     await expect(page.getByRole("table", { name: "In flight to financial" })).toContainText("kjo1");
     await expect(order("<i>Programme</i>")).toContainText("Accepted");
-    await expect(order("Poster")).toContainText(/Returned.*frozen/);
+    await expect(order("Poster")).toContainText(/Returned.*unavailable/);
     await inspect(page, "console-zone");
   } finally {
     process.kill(pid, "SIGCONT");

@@ -135,7 +135,7 @@ test("support finds a customer, filters its payments and holds, and freezes and 
   await filter({ token: "Any", order: "order-1" }, [/10.00/]);
   await filter({ order: "", list: "Holds" }, [/120.00/]);
 
-  await balance.getByRole("link", { name: "Freeze" }).click();
+  await balance.getByRole("link", { name: "Freeze", exact: true }).click();
   await review(page);
   await execute(page, officers);
   await expect(carol.pay({ ...terms, amount: "1" })).rejects.toMatchObject({ code: "source_frozen" });

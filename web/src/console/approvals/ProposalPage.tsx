@@ -22,7 +22,7 @@ import {
 } from "../shared";
 import { AmountInput, IdInput } from "../forms";
 import { type Officer, OfficerButton, useOfficer, useSubmission } from "./Officer";
-import { type Dossier, effectOf, planReversal, proveDraft, transactionOf } from "./proofs";
+import { type Dossier, effectOf, planReversal, proveDraft, proveOnlyFreeze, transactionOf } from "./proofs";
 import { Review } from "./Review";
 import { Signing } from "./status";
 
@@ -54,6 +54,9 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
   const [named, entered] = [[...originals, ...trail], textOf(form, "amount")];
   const isOnePayment = named.length === 1 && named[0]!.includes("-");
   const amount = entered ? token.amount(entered).units : isOnePayment ? await restOfPart(kanjo, named[0]!) : "";
+  const freeze =
+    type === "unfreeze" &&
+    (textOf(form, "freeze") || (await proveOnlyFreeze(kanjo, token.id, ledger.FreezeTarget.parse(target))));
   named.forEach((it) => (it.includes("-") ? ledger.PaymentId : ledger.TransactionId).parse(it));
   const reversal = {
     originals: isOnePayment && amount === "" ? originals.map(transactionOf) : originals,
@@ -62,7 +65,7 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
   };
   const fields = {
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
-    unfreeze: { target },
+    unfreeze: { target, freeze },
     reverse: type === "reverse" && (await planReversal(kanjo, token.id, reversal)),
     seize: { from: id, to: textOf(form, "to"), amount },
   }[type];
@@ -144,6 +147,15 @@ function ProposalForm({ onReview, isHidden }: { onReview: (dossier: Dossier) => 
             </>
           ) : (
             <TargetFields initial={subject} />
+          )}
+          {kind === "unfreeze" && (
+            <TextInput
+              name="freeze"
+              label={t("review.freeze")}
+              description={t("propose.freezeHint")}
+              placeholder="kja1…"
+              defaultValue={search.get("freeze") ?? ""}
+            />
           )}
           {kind === "freeze" && (
             <Columns min={200}>
@@ -265,5 +277,5 @@ function Proposal() {
 /** A link to another subject starts afresh. */
 export function ProposalPage() {
   const [search] = useSearchParams();
-  return <Proposal key={`${search.get("action")} ${search.get("subject")}`} />;
+  return <Proposal key={`${search.get("action")} ${search.get("subject")} ${search.get("freeze")}`} />;
 }

@@ -72,7 +72,7 @@ function useTerms({ action, reversed }: Dossier): Item[] {
         ],
       ];
     case "unfreeze":
-      return [target(action.target)];
+      return [target(action.target), [t("review.freeze"), <Id value={action.freeze} />]];
     case "issue":
     case "redeem":
       return [target({ wallet: "to" in action ? action.to : action.from }), [t("amount"), money(action.amount)]];

@@ -87,7 +87,10 @@ function affectedRoles(action: ledger.AdminAction): readonly ledger.Role[] {
 
 /** Returns the roles that must approve too: the issuer for what creates money, and the accountant for a value date. */
 async function proveFurtherRoles(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<ledger.Role[]> {
-  if (action.type === "book") return action.value_date ? ["accountant"] : [];
+  if (action.type === "book" || action.type === "reverse" || action.type === "reinstate") {
+    const dating: ledger.Role[] = action.value_date ? ["accountant"] : [];
+    return "overdraw" in action && action.overdraw?.length ? ["issuer", ...dating] : dating;
+  }
   if (action.type === "set_terms" && action.credit) {
     const key = locate({ table: "terms", wallet: action.wallet, token: action.token } as Row<"terms">);
     return action.credit > ((await prove<"terms">(kanjo, key, options)).row?.credit ?? 0n) ? ["issuer"] : [];
@@ -241,6 +244,14 @@ async function proveSubject(kanjo: Kanjo, { token, target }: { token: ledger.Tok
         : (["wallet", idKey(target.wallet)] as const);
   const { proof, row } = await prove(kanjo, [`${kind}s`, key], {});
   return existing(row && proof, `unknown_${kind}`);
+}
+
+/** Returns the action that imposed the freeze on a target. Throws unless exactly one is in force. */
+export async function proveOnlyFreeze(kanjo: Kanjo, token: ledger.TokenId, target: ledger.FreezeTarget) {
+  const { row } = await prove<"freeze">(kanjo, locate({ table: "freeze", token, target } as Row<"freeze">), {});
+  const [first, second] = row?.freezes.filter(({ until_ms }) => until_ms === null || until_ms >= Date.now()) ?? [];
+  if (second) throw new KanjoError("ambiguous_freeze", "The target has several freezes.");
+  return existing(first?.action ?? null, "not_frozen");
 }
 
 function isReversible({ kind, from, to }: ledger.Posting): boolean {

@@ -34,15 +34,15 @@ async function loadHoldings(kanjo: Kanjo, owner: ledger.UserId, cursor: string |
 /** Each freeze is lifted where it was imposed: on the wallet, or on its owner. */
 function Freezes({ wallet, balance: { token, freezes } }: Required<Holding>) {
   const t = useT();
-  const action = (action: "freeze" | "unfreeze", subject: string) => (
-    <Button component={Link} to={proposalRoute(action, subject, token)} variant="default" size="compact-sm">
+  const action = (action: "freeze" | "unfreeze", subject: string, freeze?: string) => (
+    <Button component={Link} to={proposalRoute(action, subject, token, freeze)} variant="default" size="compact-sm">
       {t(`support.${action}`)}
     </Button>
   );
   return (
     <Stack gap={6} align="end">
-      {freezes.map(({ scope, direction, until_ms }) => (
-        <Stack key={scope} gap={4} align="end">
+      {freezes.map(({ action: id, scope, direction, until_ms }) => (
+        <Stack key={id} gap={4} align="end">
           <Badge color="red" leftSection={<Snowflake size={12} />}>
             {t("support.frozen")}
           </Badge>
@@ -54,10 +54,10 @@ function Freezes({ wallet, balance: { token, freezes } }: Required<Holding>) {
               </span>
             )}
           </small>
-          {scope !== "token" && action("unfreeze", scope === "user" ? wallet.owner : wallet.id)}
+          {scope !== "token" && action("unfreeze", scope === "user" ? wallet.owner : wallet.id, id)}
         </Stack>
       ))}
-      {!freezes.some(({ scope }) => scope === "wallet") && action("freeze", wallet.id)}
+      {action("freeze", wallet.id)}
     </Stack>
   );
 }
@@ -141,7 +141,7 @@ function Profile({ user: { id, label, suspension, wallets } }: { user: ledger.Us
           label?.metadata.name && [t("support.labelName"), <SafeText>{label.metadata.name}</SafeText>],
           label?.external_id && [t("support.externalId"), <SafeText>{label.external_id}</SafeText>],
           label && [t("support.namespace"), <Account id={label.namespace} />],
-          suspension?.suspended && [t("status"), <Badge color="red">{t("support.suspended")}</Badge>],
+          suspension && [t("status"), <Badge color="red">{t("support.suspended")}</Badge>],
         ]}
       />
     </Panel>

@@ -10,8 +10,8 @@ export const customerRoute = (id: string) => `/console/support/customers/${id}`;
 export const paymentRoute = (id: string) => `/console/support/payments/${id}`;
 
 /** Returns the route of the proposal form, filled in. */
-export const proposalRoute = (action: "freeze" | "unfreeze" | "reverse", subject: string, token: number) =>
-  `/console/approvals/new?${new URLSearchParams({ action, subject, token: `${token}` })}`;
+export const proposalRoute = (action: "freeze" | "unfreeze" | "reverse", subject: string, token: number, freeze = "") =>
+  `/console/approvals/new?${new URLSearchParams({ action, subject, token: `${token}`, ...(freeze && { freeze }) })}`;
 
 export const isHold = (item: Item) => "captured" in item;
 
