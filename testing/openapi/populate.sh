@@ -23,7 +23,7 @@ kanjo token issue GBP alice 100 --value-date 2024-01-01
 kanjo interest pay alice --token GBP --from operator --rate 2.5% --month 2024-01
 kanjo books close --token GBP --through 2024-01-31
 for symbol in BGBP RGBP; do
-    kanjo token create $symbol --name Pound --decimals 2 --issuer operator
+    kanjo token create $symbol --name Pound --decimals 2 --issuer operator --charter none
 done
 kanjo token issue RGBP operator 100
 kanjo interbank agree GBP BGBP --limit 50 --mode immediate --settlement-token RGBP --wallet operator

@@ -47,7 +47,7 @@ def test_a_shared_user_signs_with_its_threshold_beside_another_party(ledger: Led
 
 def test_a_node_cannot_change_the_meaning_of_an_amount(ledger: Ledger, proxy: Proxy) -> None:
     symbol = "T" + uuid.uuid4().hex[:8].upper()
-    ledger.operator.create_token(symbol=symbol, name="Test", decimals=2)
+    ledger.operator.create_token(symbol=symbol, name="Test", decimals=2, policy=t.Policy())
 
     def more_decimals(request: Request) -> Response:
         return 200, json.dumps(json.loads(request.forward()[1])).replace(

@@ -64,7 +64,7 @@ class Driver:
             arguments["share"] = Fraction(*arguments["share"])
         if "parts" in arguments:
             arguments["parts"] = [Part(**self._translate(part)) for part in arguments["parts"]]
-        for name in {"condition", "operation"} & arguments.keys():
+        for name in {"condition", "operation", "policy"} & arguments.keys():
             arguments[name] = codec.from_json(name.title(), arguments[name])
         return arguments
 

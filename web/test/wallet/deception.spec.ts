@@ -71,7 +71,7 @@ test("a code without an amount reports only a true rise, and in the token that i
 }) => {
   const shop = await (await newPhone()).signUp();
   const [alerts, url] = [shop.page.getByRole("alert"), /proofs\/wallets\/\w+$/];
-  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0 });
+  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0, policy: {} });
   const replay = await record(shop.page, url);
   await shop.pay(node.operator.wallet, "2400");
   await shop.open("");
@@ -95,7 +95,7 @@ test("a stranger's token does not come first, and a payment without a proof is n
   newPhone,
 }) => {
   const alice = await (await newPhone()).signUp();
-  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0 });
+  await node.operator.createToken({ symbol: "JPY0", name: "Yen", decimals: 0, policy: {} });
   for (const amount of ["1", "2"]) await node.operator.issue({ to: alice.wallet, amount, token: "JPY0" });
   await alice.see("3 JPY0");
   await alice.expectBalance("10,000 JPY");

@@ -11,9 +11,8 @@ use kanjo_cli_kit::args::{GrantArg, parse_amount_or_zero, parse_grant, resolve_g
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::{GovernArgs, governors_or_operators};
-use kanjo_cli_kit::output::text::{bold, parse_duration};
-use kanjo_cli_kit::parse::millis;
-use kanjo_cli_kit::policy::PolicyArgs;
+use kanjo_cli_kit::output::text::bold;
+use kanjo_cli_kit::policy::CharterArgs;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{ApprovalRule, print_sent};
 use kanjo_ethereum::contracts::IBridge;
@@ -24,7 +23,6 @@ use kanjo_types::bridge::{BridgeLimits, BridgeOperation, BridgeSigners};
 use kanjo_types::money::{Grant, Role};
 use kanjo_types::{Address, Policy};
 use serde_json::json;
-use std::time::Duration;
 
 const LIST_NEXT: &str = "The contract's owner must list it too: kanjo bridge list-token --help";
 
@@ -167,7 +165,8 @@ pub(super) fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
 /// Options of `kanjo bridge guest`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo bridge guest ethereum 0xA0b… --symbol USDC --name \"USD Coin\" --daily 100000 --rpc URL\n  \
+    kanjo bridge guest ethereum 0xA0b… --symbol USDC --name \"USD Coin\" --daily 100000 \\\n    \
+    --charter regulated --rpc URL\n  \
     kanjo bridge guest ethereum 0x1aB… --symbol EURC --daily 100000 --freezable \\\n    \
     --grant freezer=alice,bob:2 --rpc URL\n\n\
     The policy is the token's charter: powers that it does not grant now can never be enabled.\n\
@@ -190,10 +189,7 @@ pub struct GuestArgs {
     #[command(flatten)]
     govern: GovernArgs,
     #[command(flatten)]
-    policy: PolicyArgs,
-    /// Notice period before a policy change that is unfavourable to holders takes effect.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
-    notice: Option<Duration>,
+    charter: CharterArgs,
     /// Holders of a role and the approvals required, as ROLE=USER,USER:THRESHOLD. Can be repeated.
     /// If there is a policy, the ledger's governors hold all other roles.
     #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
@@ -202,8 +198,8 @@ pub struct GuestArgs {
 
 impl GuestArgs {
     fn charter(&self, session: &Session, decimals: u8) -> CliResult<(Box<Policy>, Vec<Grant>)> {
-        let base = Policy { notice_ms: self.notice.map_or(0, millis), ..Policy::default() };
-        let policy = self.policy.apply(session, decimals, base)?;
+        let regulated = Policy { credit: false, ..Policy::regulated() };
+        let policy = self.charter.charter(session, decimals, regulated)?;
         let mut grants = resolve_grants(session, &self.grants)?;
         let has_issuer = grants.iter().any(|grant| grant.role == Role::Issuer);
         if has_issuer || policy.credit || policy.supply_cap.is_some() {

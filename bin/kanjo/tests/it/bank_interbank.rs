@@ -36,8 +36,8 @@ impl Banks {
         for line in [
             "key new botan --no-passphrase",
             "user create botan --key botan --with-wallet",
-            "token create BJPY --name Deposit --decimals 0 --issuer botan",
-            "token create CBDC --name Reserves --decimals 0 --issuer bank",
+            "token create BJPY --name Deposit --decimals 0 --issuer botan --charter none",
+            "token create CBDC --name Reserves --decimals 0 --issuer bank --charter none",
             "token issue CBDC bank 10000",
             &format!("bank core init --data core2 --currency JPY --account {YAMA}=0"),
             &format!(

@@ -209,7 +209,7 @@ fn officers_sign_an_import_and_an_interest_run_offline() {
 #[test]
 fn books_take_a_rule_for_their_statements_and_any_name_for_a_category() {
     let fixture = Fixture::with(&["alice"]);
-    fixture.run_ok("token create EUR --name Euro --decimals 2 --issuer operator");
+    fixture.run_ok("token create EUR --name Euro --decimals 2 --issuer operator --charter none");
     fixture.usage("books open --token EUR --time-zone UTC+9");
     fixture.run_ok("books open --token EUR --time-zone JST-9 --default-category issuance");
     fixture.run_ok("token issue EUR alice 5");
@@ -343,7 +343,7 @@ fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_
     };
     create("NJPY", "north", "--reversible 7d --fee-flat 10 --fee-to north");
     create("SJPY", "south", "--reversible 7d");
-    create("CASH", "operator", "");
+    create("CASH", "operator", "--charter none");
     fixture.run_ok("token issue NJPY alice 1000");
     fixture.run_ok("token issue CASH north 1000");
     for (bank, tokens) in [("north", "NJPY SJPY"), ("south", "SJPY NJPY")] {

@@ -71,7 +71,8 @@ fn forget_pins(fixture: &Fixture) {
 fn with_pounds() -> Fixture {
     let fixture = Fixture::with(&["alice", "bob"]);
     fixture.run_ok(
-        "token create GBP --name Pound --decimals 2 --issuer operator --grant issuer=alice,bob:2",
+        "token create GBP --name Pound --decimals 2 --issuer operator --charter none \
+         --grant issuer=alice,bob:2",
     );
     fixture.run_ok("token issue GBP alice 100000 --as alice --as bob");
     fixture

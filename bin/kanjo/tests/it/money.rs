@@ -151,6 +151,32 @@ fn transaction(json: &Value) -> String {
 const EUR: &str = "token create EUR --name Euro --decimals 2 --issuer operator";
 
 #[test]
+fn whoever_creates_a_token_chooses_its_charter() {
+    let fixture = Fixture::with(&["alice"]);
+    for options in ["", "--cap 5", "--fee-bp 5 --fee-to operator", "--notice 1d"] {
+        fixture.refused(&format!("{EUR} {options}"), "charter_needed");
+    }
+    let created = fixture.run_ok(&format!("{EUR} --charter regulated"));
+    assert!(!created.contains("given up"), "{created}");
+    // No allow list or limit is in force yet.
+    fixture.run_ok("token issue EUR alice 500");
+    fixture.run_ok("freeze alice --token EUR --reason SANCTION");
+    let controls = "--allow-list --class balance=150 --limits-per-user";
+    assert!(fixture.run_ok(&format!("token policy set EUR {controls}")).contains("announced"));
+
+    let create = |symbol: &str, options: &str| {
+        let token = format!("{symbol} --name Test --decimals 0 --issuer operator");
+        fixture.run_ok(&format!("token create {token} {options}"))
+    };
+    let plain = create("A", "--charter none");
+    assert!(plain.contains("for good: freezes, seizures, reversals, new or lower"), "{plain}");
+    create("B", "--class balance=250");
+    assert!(fixture.run_ok("token policy set B --class balance=150").contains("announced"));
+    create("C", "--class balance=250 --charter none");
+    fixture.refused("token policy set C --class balance=150", "against_charter");
+}
+
+#[test]
 fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     let fixture = Fixture::with(&["alice", "bob"]);
     let created = fixture.run_ok(&format!(

@@ -117,6 +117,9 @@ impl Pod {
         );
         let pod = Self { dir, provision };
         let node = pod.start("");
+        wait("the member is ready", || pod.problem(&node).is_null());
+        // A new ledger has left the symbol free.
+        pod.call(&node, "token create JPY --name Yen --decimals 0 --issuer operator --freezable");
         assert_eq!(pod.issue(&node, 7), "7");
         node.stop();
         pod
@@ -260,7 +263,7 @@ fn a_confined_node_archives_its_blocks() {
         let node = RunningProcess::start(dir.command(line));
         let api = node.announcement["api"].as_str().unwrap();
         for _ in 0..4 {
-            dir.ok(&format!("token issue JPY operator 1 --node {api}"));
+            dir.ok(&format!("token issue VSM operator 1 --node {api}"));
         }
         node.stop();
         let mut files = fs::read_dir(dir.path("old/blocks")).unwrap().flatten();

@@ -341,6 +341,7 @@ fn two_governors_register_a_zone_and_it_is_then_set_up_by_hand() {
     shell.ok("bank", "tx sign zone.json --key ben");
     shell.ok("bank", "tx submit zone.json");
     shell.ok("market", "zone register bank bank/genesis.json --peer bank --trusting-period 30d");
+    shell.ok("market", "token create JPY --name Yen --decimals 0 --issuer operator --freezable");
     shell.fails("market", "zone mirror bank --token JPY", (1, "symbol_taken"));
     shell.ok("market", "zone mirror bank --token JPY --symbol DJPY --wallets-max 5");
     let again = shell.ok("market", "zone mirror bank --token JPY");

@@ -7,7 +7,7 @@ use crate::output::text::{duration, parse_duration};
 use crate::parse::{ArgError, millis};
 use clap::{Args, ValueEnum};
 use kanjo_types::policy::{
-    ClassLimits, ClawbackPolicy, ContractFeePolicy, Fee, Policy, ReversalRule,
+    Amendments, ClassLimits, ClawbackPolicy, ContractFeePolicy, Fee, Policy, ReversalRule,
 };
 use kanjo_types::{Amount, WalletId};
 use std::time::Duration;
@@ -63,6 +63,74 @@ pub struct PolicyArgs {
     /// Highest annual rate of interest, paid or charged, such as 18%. Default: 100%.
     #[arg(long, value_name = "PERCENT", value_parser = parse_rate)]
     max_interest: Option<u32>,
+}
+
+/// Options that set the charter of a new token.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Policy")]
+pub struct CharterArgs {
+    /// The powers that the issuer keeps, for good. Required unless other options name powers, such
+    /// as --freezable. Those add to it.
+    #[arg(long, value_name = "KIND", value_enum)]
+    charter: Option<CharterKind>,
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// Notice period before a policy change that is unfavourable to holders takes effect. Default:
+    /// 30d in a regulated charter. Otherwise none, but 30d for limits below the charter's.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    notice: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum CharterKind {
+    /// Freezes, seizures, reversals for 400 days, credit and minimum balances. Limits, an allow
+    /// list and a fee can be added with notice.
+    Regulated,
+    /// Nothing that other options do not name. Limits can never be introduced or lowered.
+    None,
+}
+
+impl CharterArgs {
+    /// Returns the charter. `regulated` is what `--charter regulated` stands for.
+    ///
+    /// # Errors
+    /// Fails with `charter_needed` if the options neither name a power nor give up all of them.
+    pub fn charter(&self, session: &Session, decimals: u8, regulated: Policy) -> CliResult<Policy> {
+        let is_regulated = self.charter == Some(CharterKind::Regulated);
+        let base = if is_regulated { regulated } else { Policy::default() };
+        let mut policy = self.policy.apply(session, decimals, base)?;
+        if self.charter.is_none()
+            && (Policy { supply_cap: None, fee: None, ..policy.clone() }).is_plain()
+        {
+            let message = "choose the token's charter, which can never be changed";
+            return Err(CliError::new("charter_needed", message).hint(
+                "add --charter regulated to be able to freeze, seize, reverse and limit this \
+                 money, as courts and laws can require; or --charter none, so that nobody ever can",
+            ));
+        }
+        policy.notice_ms = self.notice.map_or(policy.notice_ms, millis);
+        // A plain token has no rules to amend, and stays on the ledger's fast path.
+        if self.charter == Some(CharterKind::None) && !policy.is_plain() {
+            policy.amendments = Amendments::Nothing;
+        }
+        Ok(policy)
+    }
+}
+
+/// Returns the powers that a token with this charter can never have.
+pub fn powers_given_up(charter: &Policy) -> Vec<&'static str> {
+    let adds_controls = charter.amendments == Amendments::Controls;
+    let powers = [
+        (charter.freezable, "freezes"),
+        (charter.seizable, "seizures"),
+        (charter.reversal.is_some(), "reversals"),
+        (charter.amendments != Amendments::Nothing && !charter.is_plain(), "new or lower limits"),
+        (charter.allow_list || adds_controls, "an allow list"),
+        (charter.credit, "credit"),
+        (charter.floors, "minimum balances"),
+        (charter.fee.is_some() || adds_controls, "a fee"),
+    ];
+    powers.into_iter().filter(|(is_kept, _)| !is_kept).map(|(_, power)| power).collect()
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -299,6 +367,9 @@ pub fn policy_lines(
     if policy.limits_per_user {
         lines.push("the limits count all wallets of a user together".to_owned());
     }
+    if policy.amendments == Amendments::Controls {
+        lines.push("limits, an allow list and a fee can be added with notice".to_owned());
+    }
     if policy.notice_ms > 0 {
         let notice = duration(policy.notice_ms);
         lines.push(format!("changes unfavourable to holders are announced {notice} in advance"));
@@ -359,6 +430,7 @@ mod tests {
             seizable: true,
             limits_per_user: true,
             max_interest_ppm: None,
+            amendments: Amendments::Limits,
         };
         PolicyPart::value_variants().iter().for_each(|part| part.drop_from(&mut policy));
         assert!(policy.is_plain());

@@ -34,7 +34,7 @@ const DEVELOPMENT_SUPPLY: u128 = 1_000_000;
 #[command(
     after_help = "Example:\n  kanjo init ./bank --name \"My bank\"\n  kanjo node --data ./bank\n\n\
     Proofs are verified against DIR/genesis.json, so publish that file. DIR/vote.key is the\n\
-    node's secret key."
+    node's secret key. The ledger has no currency: create one with 'kanjo token create'."
 )]
 pub struct InitArgs {
     /// Data directory of the new node; created if it does not exist.
@@ -59,7 +59,8 @@ pub struct InitArgs {
     /// repeated.
     #[arg(long = "quota", value_name = "RESOURCE=LIMIT", value_parser = parse_quota)]
     quotas: Vec<QuotaArg>,
-    /// The operator's initial balance of VSM, the ledger's first token, in tokens.
+    /// The operator's initial balance of VSM, in tokens. VSM is the ledger's own token, which
+    /// nobody can freeze, so do not use it for customers' money.
     #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
     vsm_supply: String,
     #[command(flatten)]
@@ -256,16 +257,23 @@ pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
     Ok(plan)
 }
 
-/// Returns the default tokens, both issued by `issuer`: VSM with six decimals and JPY with none.
-pub fn vsm_and_jpy(issuer: &str) -> Vec<GenesisToken> {
-    let token = |symbol: &str, name: &str, decimals| GenesisToken {
-        symbol: symbol.to_owned(),
-        name: name.to_owned(),
-        decimals,
+/// Returns VSM, the ledger's own token. It is plain, and the only one of a new ledger: the issuer
+/// of a currency chooses its charter.
+pub fn vsm(issuer: &str) -> GenesisToken {
+    GenesisToken {
+        symbol: "VSM".to_owned(),
+        name: "Versum".to_owned(),
+        decimals: VSM_DECIMALS,
         issuer: issuer.to_owned(),
         policy: Policy::default(),
-    };
-    vec![token("VSM", "Versum", VSM_DECIMALS), token("JPY", "Japanese yen deposit", 0)]
+    }
+}
+
+/// Returns the tokens of a development ledger: VSM, and a plain JPY without decimals.
+pub fn vsm_and_jpy(issuer: &str) -> Vec<GenesisToken> {
+    let symbol = "JPY".to_owned();
+    let name = "Japanese yen deposit".to_owned();
+    vec![vsm(issuer), GenesisToken { symbol, name, decimals: 0, ..vsm(issuer) }]
 }
 
 /// Returns wallet number 0 of `owner`, with a balance of `vsm`.
@@ -295,7 +303,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
     }
     args.rules.apply(&mut plan);
-    plan.tokens = vsm_and_jpy(&first);
+    plan.tokens = vec![vsm(&first)];
     plan.wallets = vec![wallet_with_vsm(&first, supply)];
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
@@ -313,6 +321,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         say!("{}", dim("Next:"));
         say!("  {} node --data {dir}", ctx.program());
         say!("  {}wallet show {first}", ctx.program_with_home());
+        say!("  {}token create --help", ctx.program_with_home());
     })
 }
 

@@ -12,7 +12,7 @@ use kanjo_types::money::{
     AdminAction, CalendarUnit, Direction, FreezeTarget, Reason, Recurrence, Role, Scope,
 };
 use kanjo_types::netting::{NettingAccount, NettingLimit, NettingRecord};
-use kanjo_types::policy::{ClawbackPolicy, ContractFeePolicy, Policy, TokenRules};
+use kanjo_types::policy::{Amendments, ClawbackPolicy, ContractFeePolicy, Policy, TokenRules};
 use kanjo_types::quota::{QuotaRecord, Resource, SuspensionRecord};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, AttributeRecord, AuthorityRecord, BundleRecord, BundleStatus,
@@ -188,6 +188,8 @@ impl Display for PolicyLine<'_> {
             (classes > 0).then(|| format!("{classes} wallet classes")),
             when(policy.limits_per_user, "limits per user"),
             policy.max_interest_ppm.map(|ppm| format!("interest of at most {ppm} ppm")),
+            when(policy.amendments == Amendments::Controls, "controls can be added"),
+            when(policy.amendments == Amendments::Nothing, "no amendments"),
         ];
         let mut phrases = phrases.iter().flatten();
         write!(f, "{}", phrases.next().map_or("plain", String::as_str))?;

@@ -127,7 +127,6 @@ pub enum BridgeOperation {
         /// The limits.
         limits: BridgeLimits,
         /// The token's charter, which is permanent. It can have neither credit nor a supply cap.
-        #[serde(default)]
         policy: Box<Policy>,
         /// The holders of roles other than issuer, in ascending order of role. Nobody holds a role
         /// that is not granted.

@@ -1,8 +1,8 @@
 //! Token policies: the opt-in features and limits of a token.
 //!
 //! The policy at creation is the token's *charter*, which bounds all later policies. The policy in
-//! force may be more lenient for holders than the charter but never stricter, so a feature that the
-//! charter omits can never be enabled. [`Policy::stricter_than`] defines this order field by field.
+//! force may be more lenient for holders than the charter, but stricter only by the [`Amendments`]
+//! that the charter reserves. [`Policy::stricter_than`] defines this order field by field.
 
 use crate::amount::Amount;
 use crate::id::WalletId;
@@ -17,6 +17,9 @@ pub const BASIS_POINTS: u16 = 10_000;
 pub const INTEREST_MAX_DEFAULT_PPM: u32 = 1_000_000;
 /// Maximum reversal window and maximum notice period: ten years of 366 days.
 pub const DURATION_MAX_MS: u64 = 10 * 366 * 86_400_000;
+/// The notice of an [amendment](Amendments) if the charter has no notice period: 30 days. Without
+/// any, a limit of zero would be a freeze that the charter may lack.
+pub const AMENDMENT_NOTICE_MS: u64 = 30 * 86_400_000;
 
 /// The handling of funds that a reversal should recover but that were already spent. Variants are
 /// ordered from most lenient to strictest for recipients.
@@ -150,6 +153,30 @@ pub struct ClassLimits {
     pub max_day: Option<Amount>,
 }
 
+/// The parts in which a later policy may be stricter than the charter, always after notice.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    BorshSerialize,
+    BorshDeserialize,
+    Serialize,
+    Deserialize,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Amendments {
+    /// The limits of wallet classes can be introduced and lowered.
+    #[default]
+    Limits,
+    /// So can limits per user, an allow list and a fee.
+    Controls,
+    /// The issuer has given up all amendments.
+    Nothing,
+}
+
 /// The features and limits of a token. The default permits only issuing, redeeming and paying.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
@@ -182,11 +209,34 @@ pub struct Policy {
     pub limits_per_user: bool,
     /// Highest annual rate of interest, paid or charged, in parts per million. If absent, 100 %.
     pub max_interest_ppm: Option<u32>,
+    /// What a later policy may add to the charter. Fixed at creation. A token whose charter has
+    /// only defaults can never have another policy.
+    pub amendments: Amendments,
 }
 
 crate::compiled_once!(Policy);
 
 impl Policy {
+    /// Returns the charter of a regulated issuer. It can freeze, seize, reverse for 400 days, and
+    /// grant credit. With 30 days' notice, it can add limits, an allow list and a fee.
+    #[must_use]
+    pub fn regulated() -> Self {
+        Self {
+            freezable: true,
+            seizable: true,
+            // Payment services law gives a payer up to 13 months to dispute a payment.
+            reversal: Some(ReversalRule {
+                window_ms: 400 * 86_400_000,
+                clawback: ClawbackPolicy::Claim,
+            }),
+            credit: true,
+            floors: true,
+            notice_ms: AMENDMENT_NOTICE_MS,
+            amendments: Amendments::Controls,
+            ..Self::default()
+        }
+    }
+
     /// Validates the bounds that do not depend on ledger state.
     ///
     /// # Errors
@@ -239,6 +289,20 @@ impl Policy {
         other.supply_cap.is_some_and(is_higher) || (self.credit && !other.credit)
     }
 
+    /// Returns the first field in which this policy goes beyond `charter` and the amendments that
+    /// it reserves, or `None` if the charter permits the policy.
+    #[must_use]
+    pub fn exceeds(&self, charter: &Self) -> Option<&'static str> {
+        let mut bound = charter.clone();
+        if charter.amendments != Amendments::Nothing {
+            bound.classes.clone_from(&self.classes);
+        }
+        if charter.amendments == Amendments::Controls {
+            bound = Self { fee: self.fee, allow_list: true, limits_per_user: true, ..bound };
+        }
+        self.stricter_than(&bound)
+    }
+
     /// Returns the first field in which this policy is stricter for holders than `other`, or `None`
     /// if there is none.
     ///
@@ -249,7 +313,7 @@ impl Policy {
     /// - a higher fee, whoever receives it, or a stricter [`ContractFeePolicy`];
     /// - a lower limit for any class;
     /// - a higher maximum rate of interest;
-    /// - a different notice period.
+    /// - a different notice period, or different amendments.
     #[must_use]
     pub fn stricter_than(&self, other: &Self) -> Option<&'static str> {
         let newly = |new: bool, old: bool| new && !old;
@@ -290,6 +354,7 @@ impl Policy {
             ("limits_per_user", newly(self.limits_per_user, other.limits_per_user)),
             ("max_interest_ppm", self.interest_limit_ppm() > other.interest_limit_ppm()),
             ("notice_ms", self.notice_ms != other.notice_ms),
+            ("amendments", self.amendments != other.amendments),
         ];
         checks.into_iter().find(|(_, stricter)| *stricter).map(|(field, _)| field)
     }

@@ -43,8 +43,8 @@ test("a node cannot change what an amount means, or answer another question", as
   const symbol = `T${Date.now() % 1e9}`;
   await operator
     .transaction()
-    .createToken({ symbol, name: "A", decimals: 2 })
-    .createToken({ symbol: `${symbol}B`, name: "B", decimals: 6 })
+    .createToken({ symbol, name: "A", decimals: 2, policy: {} })
+    .createToken({ symbol: `${symbol}B`, name: "B", decimals: 6, policy: {} })
     .submit();
   let requests = 0;
   const counting = await connectThrough((_, forward) => (requests++, forward()));

@@ -75,7 +75,7 @@ fn vaults_and_pools_work_over_a_token_with_a_fee() {
     for (symbol, rule) in [("FREE", "exempt"), ("NET", "deduct")] {
         run(&format!(
             "token create {symbol} --name {symbol} --decimals 0 --issuer operator --fee-flat 10 \
-             --fee-bp 30 --fee-to operator --fee-contracts {rule}"
+             --fee-bp 30 --fee-to operator --fee-contracts {rule} --charter none"
         ));
         run(&format!("token issue {symbol} {ADDRESS} 1000000"));
         let token = run(&format!("contract address {symbol}"));

@@ -111,6 +111,7 @@ function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> 
           <Value name="classes" value={classes.map((it, index) => ({ class: index, ...it }))} token={token.id} />,
         ],
         policy.max_interest_ppm != null && [term("max_interest_ppm"), policy.max_interest_ppm],
+        token.rules && [t("tokens.amendments.title"), t(`tokens.amendments.${policy.amendments ?? "limits"}`)],
         !!notice_ms && [term("notice_ms"), formatDuration(notice_ms, language)],
       ]}
     />

@@ -10,9 +10,9 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::dry_run::DryRunArgs;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, parse_duration};
-use kanjo_cli_kit::parse::{millis, parse_amount};
-use kanjo_cli_kit::policy::PolicyArgs;
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::policy::CharterArgs;
 use kanjo_cli_kit::roles::{self, add_holders};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
@@ -23,14 +23,14 @@ use kanjo_types::policy::Policy;
 use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation};
 use serde_json::json;
-use std::time::Duration;
 
 /// Tokens: create, list, issue, redeem, policy, roles.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token. Powers that its policy does not grant now can never be enabled later.
+    /// Create a token. Powers that its charter does not keep can never be enabled later.
     #[command(after_help = "Example:\n  \
-        kanjo token create EUR --name Euro --decimals 2 --issuer operator\n  \
+        kanjo token create EUR --name Euro --decimals 2 --issuer operator --charter regulated\n  \
+        kanjo token create PTS --name Points --decimals 0 --issuer operator --charter none\n  \
         kanjo token create GBP --name Pound --decimals 2 --issuer operator \\\n    \
         --freezable --reversible 24h --clawback follow --fee-bp 5 --fee-to operator \\\n    \
         --credit --floors --class \"payment=100,day=500\" --class none --notice 7d \\\n    \
@@ -78,10 +78,7 @@ pub struct CreateArgs {
     #[arg(long = "as", value_name = "USER")]
     author: Option<String>,
     #[command(flatten)]
-    policy: PolicyArgs,
-    /// Notice period before a policy change that is unfavourable to holders takes effect.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, help_heading = "Policy")]
-    notice: Option<Duration>,
+    charter: CharterArgs,
     /// Holders of a role and the approvals required, as ROLE=USER,USER:THRESHOLD. Can be repeated.
     /// The issuer holds all other roles.
     #[arg(long = "grant", value_name = "GRANT", value_parser = parse_grant, help_heading = "Policy")]
@@ -124,10 +121,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let session = ctx.session()?;
     let issuer = session.book.user(&args.issuer)?;
     let author = args.author.as_ref().map_or(Ok(issuer), |author| session.book.user(author))?;
-    let mut policy = args.policy.apply(&session, args.decimals, Policy::default())?;
-    if let Some(notice) = args.notice {
-        policy.notice_ms = millis(notice);
-    }
+    let policy = args.charter.charter(&session, args.decimals, Policy::regulated())?;
     let operations = vec![Operation::CreateToken(CreateToken {
         symbol: args.symbol.clone(),
         name: args.name.clone(),

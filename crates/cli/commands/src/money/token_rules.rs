@@ -8,7 +8,7 @@ use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::{Labels, direction_text, grant_text, holders_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, utc};
-use kanjo_cli_kit::policy::{PolicyArgs, PolicyPart, policy_lines};
+use kanjo_cli_kit::policy::{PolicyArgs, PolicyPart, policy_lines, powers_given_up};
 use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
 use kanjo_types::money::AdminAction;
@@ -24,7 +24,8 @@ pub enum PolicyCommand {
         kanjo token policy set GBP --drop freezable --drop fee\n  \
         kanjo token policy set GBP --withdraw\n\n\
         A change that favours holders takes effect immediately. An unfavourable change takes\n\
-        effect after the token's notice period. A change that exceeds the charter is rejected.")]
+        effect after the token's notice period. A change that exceeds the charter is rejected,\n\
+        but limits can be lowered unless the token was created with --charter none.")]
     Set(SetPolicyArgs),
 }
 
@@ -81,7 +82,7 @@ pub fn policy(ctx: &Context, command: PolicyCommand) -> CliResult {
         return Err(CliError::new("nothing_changed", "the token already has this policy")
             .hint("see it with: kanjo token show SYMBOL"));
     }
-    if let Some(field) = policy.stricter_than(&token.charter) {
+    if let Some(field) = policy.exceeds(&token.charter) {
         let message = format!(
             "the charter of {} does not permit this: {field} would be harsher to holders than when \
              the token was created",
@@ -147,10 +148,14 @@ pub fn show_rules(session: &Session, token: &TokenView, labels: &Labels<'_>) {
     } else {
         show_lines("policy", &in_force);
     }
-    if token.charter != token.policy {
-        let mut charter = without(&lines(&token.charter), &in_force);
-        charter.insert(0, "policy changes cannot go beyond these limits:".to_owned());
+    let mut charter = without(&lines(&token.charter), &in_force);
+    if !charter.is_empty() {
+        charter.insert(0, "the token was created with:".to_owned());
         show_lines("charter", &charter);
+    }
+    let given_up = powers_given_up(&token.charter);
+    if !given_up.is_empty() {
+        say!("  given up        for good: {}", given_up.join(", "));
     }
     if let Some(coming) = &token.scheduled_policy {
         let coming_lines = lines(&coming.policy);

@@ -7,8 +7,7 @@ use super::quorum::{
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::error::member_error;
 use crate::init::{
-    GenesisPlan, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm_and_jpy,
-    wallet_with_vsm,
+    GenesisPlan, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm, wallet_with_vsm,
 };
 use crate::measurement::{measure, own_measurement};
 use crate::member::validate_name;
@@ -244,7 +243,7 @@ impl LedgerArgs {
         let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
         let mut ledger = GenesisPlan::new(&self.name, operators)?;
         self.rules.apply(&mut ledger);
-        ledger.tokens = vsm_and_jpy(&first);
+        ledger.tokens = vec![vsm(&first)];
         ledger.wallets = vec![wallet_with_vsm(&first, supply)];
         Ok(ClusterPlan {
             ledger,

@@ -11,6 +11,7 @@
 use crate::state::State;
 use kanjo_cache::{Head, Kind, OrderedMap, Pool};
 use kanjo_types::invariant::guaranteed;
+use kanjo_types::policy::Amendments;
 use kanjo_types::record::auxiliary::{
     ActionStatus, BundleStatus, PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
 };
@@ -105,7 +106,8 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
 
 /// Returns whether any policy of a token can have limits per user.
 pub(crate) fn may_limit_users(token: &TokenRecord) -> bool {
-    token.rules.as_ref().is_some_and(|rules| rules.charter.limits_per_user)
+    let charter = token.rules.as_ref().map(|rules| &rules.charter);
+    charter.is_some_and(|it| it.limits_per_user || it.amendments == Amendments::Controls)
 }
 
 /// The length of an entry: the index, the parts that it is sorted by, padding, and a row's key.

@@ -24,8 +24,9 @@ pub struct CreateToken {
     pub decimals: u8,
     /// The user who issues and redeems, and who holds every role not granted to others.
     pub issuer: UserId,
-    /// The token's charter, which is permanent. The default policy if absent.
-    #[serde(default)]
+    /// The token's charter, which is permanent and so must be stated. With an empty policy, nobody
+    /// can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`,
+    /// `seizable`, `reversal`, `credit`, and `amendments` to `controls`.
     pub policy: Box<Policy>,
     /// Initial role grants, in ascending order of role.
     #[serde(default)]

@@ -227,6 +227,14 @@ fn read(value: Value) -> Operation {
 }
 
 #[test]
+fn a_new_token_has_no_default_charter() {
+    let create = json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2,
+                        "issuer": ids().1});
+    let error = serde_json::from_value::<Operation>(create).unwrap_err();
+    assert!(error.to_string().contains("policy"), "{error}");
+}
+
+#[test]
 fn omitted_fields_get_their_defaults() {
     let (_, user, from, to) = ids();
     let order = |action: Value| {
@@ -234,7 +242,8 @@ fn omitted_fields_get_their_defaults() {
                "request": {"action": action, "reason": {"code": "X"}, "expires_ms": 1}})
     };
     let cases = [
-        json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2, "issuer": user}),
+        json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2, "issuer": user,
+               "policy": {}}),
         json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2, "issuer": user,
                "policy": {"freezable": true}, "grants": []}),
         json!({"type": "transfer", "token": 1, "from": from, "to": to, "amount": "1"}),

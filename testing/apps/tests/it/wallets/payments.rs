@@ -317,7 +317,12 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     let (dev, app) = start();
     let [_, bob] = ["bank-b", "bob"].map(|name| stranger(&dev, name));
     for symbol in ["BJPY", "RJPY"] {
-        kanjo(&dev, &format!("token create {symbol} --name Yen --decimals 0 --issuer operator"));
+        kanjo(
+            &dev,
+            &format!(
+                "token create {symbol} --name Yen --decimals 0 --issuer operator --charter none"
+            ),
+        );
     }
     for (tokens, wallet) in [("JPY BJPY", "operator"), ("BJPY JPY", "bank-b")] {
         let terms = format!("--limit 500 --mode netting --settlement-token RJPY --wallet {wallet}");

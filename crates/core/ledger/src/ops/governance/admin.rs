@@ -22,7 +22,7 @@ use kanjo_types::hash::{TAG_REPLACED, digest_of};
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules};
+use kanjo_types::policy::{AMENDMENT_NOTICE_MS, ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ActionRecord, AuthorityRecord, Freeze, Links, TermsRecord};
 use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId};
@@ -128,7 +128,7 @@ fn check_policy(tx: &Transaction<'_>, token: TokenId, policy: &Policy) -> Operat
     let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
     let rules = rules.ok_or(ResultCode::PolicyForbids)?;
     let is_announced = rules.scheduled_policy.as_ref().is_some_and(|it| it.from_ms > tx.time_ms());
-    match policy.stricter_than(&rules.charter) {
+    match policy.exceeds(&rules.charter) {
         Some(_) => Err(ResultCode::AgainstCharter),
         // Another change would cancel or postpone the announced one as a side effect.
         None if is_announced && *policy != rules.policy => Err(ResultCode::ChangeConflict),
@@ -320,7 +320,10 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
 
 fn change_policy(rules: &mut TokenRules, policy: &Policy, time_ms: u64) {
     let current = rules.at(time_ms).clone();
-    let notice_ms = rules.charter.notice_ms;
+    let notice_ms = match rules.charter.notice_ms {
+        0 if policy.stricter_than(&rules.charter).is_some() => AMENDMENT_NOTICE_MS,
+        notice_ms => notice_ms,
+    };
     if notice_ms == 0 || policy.stricter_than(&current).is_none() {
         rules.policy = policy.clone();
         rules.scheduled_policy = None;

@@ -6,7 +6,7 @@ use super::words::{amount, kind, seconds, wallet_ref};
 use crate::common::{self, Chain, KeySet, START_MS};
 use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::money::{ActionRequest, AdminAction, Reason};
-use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::policy::{Amendments, ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::signature::KeyKind;
 use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, codec};
@@ -166,6 +166,8 @@ impl ScenarioState {
                 ["freezable"] => policy.freezable = true,
                 ["seizable"] => policy.seizable = true,
                 ["limits", "per", "user"] => policy.limits_per_user = true,
+                ["amends", "controls"] => policy.amendments = Amendments::Controls,
+                ["amends", "nothing"] => policy.amendments = Amendments::Nothing,
                 ["allow-list"] => policy.allow_list = true,
                 ["credit"] => policy.credit = true,
                 ["floors"] => policy.floors = true,

@@ -68,6 +68,7 @@ pub fn charter(run_wallet: impl Fn(u8) -> WalletId, token: u8) -> Policy {
             seizable: true,
             limits_per_user: true,
             max_interest_ppm: None,
+            amendments: kanjo_types::policy::Amendments::Limits,
         },
         3 => Policy { reversal: reversal(60_000, ClawbackPolicy::Refuse), credit: true, ..plain() },
         4 => Policy {

@@ -7,7 +7,7 @@ use kanjo_types::money::{
     OnInsufficientFunds, PaymentPart, Reason, Recurrence, ReversalEvidence, Role, Scope,
     StateEvidence,
 };
-use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
+use kanjo_types::policy::{Amendments, ClassLimits, ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::transaction::{PayRequest, RequestPayment, Reserve, Schedule, Split};
 use proptest::option::of;
@@ -47,10 +47,12 @@ pub fn policy() -> impl Strategy<Value = Policy> {
     let limits = (of(amount()), of(amount()), of(amount())).prop_map(
         |(max_balance, max_payment, max_day)| ClassLimits { max_balance, max_payment, max_day },
     );
-    let switches = any::<[bool; 6]>();
+    let amendments = select(vec![Amendments::Limits, Amendments::Controls, Amendments::Nothing]);
+    let switches = (any::<[bool; 6]>(), amendments);
     let parts = (of(amount()), of(reversal), of(fee), switches, vec(limits, 0..4), any::<u64>());
     let full = parts.prop_map(|(supply_cap, reversal, fee, switches, classes, notice_ms)| {
-        let [freezable, allow_list, credit, floors, seizable, limits_per_user] = switches;
+        let ([freezable, allow_list, credit, floors, seizable, limits_per_user], amendments) =
+            switches;
         Policy {
             supply_cap,
             freezable,
@@ -64,6 +66,7 @@ pub fn policy() -> impl Strategy<Value = Policy> {
             seizable,
             limits_per_user,
             max_interest_ppm: floors.then_some(180_000),
+            amendments,
         }
     });
     prop_oneof![1 => Just(Policy::default()), 3 => full]

@@ -70,6 +70,7 @@ pub fn policy() -> Policy {
         seizable: true,
         limits_per_user: true,
         max_interest_ppm: Some(180_000),
+        amendments: kanjo_types::policy::Amendments::Controls,
     }
 }
 

@@ -104,7 +104,8 @@ public final class TransactionBuilder extends PlainOperations {
   }
 
   /**
-   * Creates a token that the author issues. {@link Policy#DEFAULT} has no fees, limits or freezes.
+   * Creates a token that the author issues. The policy is its permanent charter: with {@link
+   * Policy#DEFAULT}, nobody can ever freeze, seize, reverse or limit it.
    */
   public TransactionBuilder createToken(String symbol, String name, int decimals, Policy policy) {
     return createToken(symbol, name, decimals, author.user(), policy, List.of());
