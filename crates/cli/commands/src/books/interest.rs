@@ -34,7 +34,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Number of wallets in one request for accruals, and so in one transaction.
+/// Number of wallets in one transaction, and in a request for accruals that names them.
 const GROUP_MAX: usize = 100;
 /// Number of times that a group is computed while others keep changing the books.
 const ATTEMPTS_MAX: usize = 8;
@@ -254,21 +254,26 @@ impl<'a> Accruals<'a> {
         Ok(page)
     }
 
-    fn all(&self) -> CliResult<Vec<Accrual>> {
+    /// Returns all accruals, and the least height at which any was computed.
+    fn all(&self) -> CliResult<(Vec<Accrual>, u64)> {
         let mut all = Vec::new();
+        let mut height = u64::MAX;
         let mut cursor = None;
         for wallets in self.wallets.chunks(GROUP_MAX) {
-            all.extend(self.page(self.terms.period, wallets, None)?.accruals);
+            let page = self.page(self.terms.period, wallets, None)?;
+            height = height.min(page.height);
+            all.extend(page.accruals);
         }
         while self.category.is_some() {
             let page = self.page(self.terms.period, &[], cursor)?;
+            height = height.min(page.height);
             all.extend(page.accruals);
             cursor = page.next_cursor;
             if cursor.is_none() {
                 break;
             }
         }
-        Ok(all)
+        Ok((all, height))
     }
 
     /// Returns the wallets that are due, but whose days since their last period bear interest too.
@@ -460,6 +465,9 @@ impl Status {
 struct Outcome {
     wallet: WalletId,
     amount: Amount,
+    /// A height at which the amount was right.
+    #[serde(skip)]
+    height: u64,
     #[serde(flatten)]
     status: Status,
 }
@@ -563,17 +571,7 @@ impl<'a> Run<'a> {
         let session = self.accruals.session;
         let mut attempts = 0;
         while !group.is_empty() {
-            // The amounts must be those of the height that the operations name.
-            let wallets: Vec<_> = group.iter().map(|it| it.wallet).collect();
-            let page = accruals.page(accruals.terms.period, &wallets, None)?;
-            for (it, accrual) in group.iter_mut().zip(&page.accruals) {
-                (it.amount, it.status) = (accrual.amount, accruals.status(accrual));
-            }
-            group.retain(|it| matches!(it.status, Status::Due));
-            if group.is_empty() {
-                break;
-            }
-            let operations = self.operations(&group, page.height);
+            let operations = self.operations(&group);
             if let Some((drafts, path)) = drafts.as_mut().zip(self.sign.draft.clone()) {
                 let draft = self.keyring.draft(self.author, operations)?;
                 self.sent.push(SendOutcome::Drafted { draft: path, id: draft.id() });
@@ -586,8 +584,12 @@ impl<'a> Run<'a> {
                 group.iter_mut().for_each(|it| it.status = Status::Paid);
                 break;
             }
-            if result == ResultCode::BooksChanged && attempts < ATTEMPTS_MAX {
+            // Another run may have paid some of the wallets since they were computed.
+            let is_stale = result == ResultCode::BooksChanged
+                || (result == ResultCode::InterestAccrued && attempts == 0);
+            if is_stale && attempts < ATTEMPTS_MAX {
                 attempts += 1;
+                self.compute_again(&mut group)?;
                 continue;
             }
             let index = failed.and_then(|it| (it as usize).checked_sub(first));
@@ -599,7 +601,21 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
-    fn operations(&self, group: &[&mut Outcome], height: u64) -> Vec<Operation> {
+    /// Updates a group's amounts, and keeps the wallets that are still due. Doing that for every
+    /// group would make the node decode the large transactions of their history again each time.
+    fn compute_again(&self, group: &mut Vec<&mut Outcome>) -> CliResult {
+        let wallets: Vec<_> = group.iter().map(|it| it.wallet).collect();
+        let page = self.accruals.page(self.accruals.terms.period, &wallets, None)?;
+        for (it, accrual) in group.iter_mut().zip(&page.accruals) {
+            it.amount = accrual.amount;
+            it.height = page.height;
+            it.status = self.accruals.status(accrual);
+        }
+        group.retain(|it| matches!(it.status, Status::Due));
+        Ok(())
+    }
+
+    fn operations(&self, group: &[&mut Outcome]) -> Vec<Operation> {
         let Accruals { ref token, ref books, side, terms, .. } = *self.accruals;
         let signers = self.signers.iter().copied();
         let date = Some(self.value_date).filter(|date| *date != books.today);
@@ -611,7 +627,7 @@ impl<'a> Run<'a> {
                 counterparty: self.counterparty,
                 terms,
                 amount: it.amount,
-                height,
+                height: it.height,
             })
         });
         let date = date.map(|date| Operation::ValueDate { date });
@@ -640,11 +656,12 @@ fn concerns_wallet(result: ResultCode, side: Side) -> bool {
 }
 
 fn outcomes_of(accruals: &Accruals<'_>) -> CliResult<Vec<Outcome>> {
-    let all = accruals.all()?;
+    let (all, height) = accruals.all()?;
     let gaps = if accruals.forgoes_unpaid_days { BTreeMap::new() } else { accruals.gaps(&all)? };
     let outcome = |it: Accrual| Outcome {
         wallet: it.wallet,
         amount: it.amount,
+        height,
         status: gaps
             .get(&it.wallet)
             .map_or(accruals.status(&it), |gap| Status::Gap { unpaid: *gap }),

@@ -55,6 +55,10 @@ impl NewestState {
 
 /// Returns what `keep` makes of the next wallets that have held `token`, from the state in `start`
 /// on, and the slot at which to continue. A state never leaves its slot.
+///
+/// It takes one slot of each partition in turn, which is roughly the order of creation. The wallets
+/// of a page then share their large transactions, such as imports and interest runs, and each of
+/// those is decoded for a few pages instead of for all.
 pub fn next_wallets<T>(
     ledger: &Ledger,
     token: TokenId,
@@ -62,21 +66,25 @@ pub fn next_wallets<T>(
     mut keep: impl FnMut(WalletId, UserId) -> Option<T>,
 ) -> (Vec<T>, Option<Slot>) {
     let (mut wallets, mut next) = (Vec::new(), start);
-    for _ in 0..STATES_MAX {
-        if usize::from(next.partition) >= PARTITIONS {
+    let mut ended_partitions = 0;
+    let mut states_read = 0;
+    while states_read < STATES_MAX {
+        if ended_partitions == PARTITIONS || usize::from(next.partition) >= PARTITIONS {
             return (wallets, None);
         }
         if wallets.len() == PAGE_MAX {
             break;
         }
-        let Some(state) = ledger.states().at(next) else {
-            // Slot 0 is the partition's lower bound, not a row.
-            next = Slot { partition: next.partition + 1, slot: 1 };
-            continue;
-        };
-        let wallet = (state.token == token).then(|| ledger.wallets().get(&state.wallet)).flatten();
+        let state = ledger.states().at(next);
+        ended_partitions = if state.is_some() { 0 } else { ended_partitions + 1 };
+        states_read += usize::from(state.is_some());
+        let state = state.filter(|state| state.token == token);
+        let wallet = state.and_then(|state| ledger.wallets().get(&state.wallet));
         wallets.extend(wallet.and_then(|it| keep(it.id, it.owner)));
-        next.slot += 1;
+        next.partition += 1;
+        if usize::from(next.partition) == PARTITIONS {
+            next = Slot { partition: 0, slot: next.slot.saturating_add(1) };
+        }
     }
     (wallets, Some(next))
 }
