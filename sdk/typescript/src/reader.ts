@@ -47,6 +47,11 @@ export interface PaymentFilter extends Paging, Partial<ExternalId> {
   maxAmount?: AmountInput;
 }
 
+/** The date by which a statement selects entries. Default: the value date, if the days are those of the token's books. */
+export interface StatementBasis {
+  by?: ledger.DateBasis;
+}
+
 export interface StatementOptions extends Period, Cancellable {
   token: TokenInput;
 }
@@ -292,11 +297,11 @@ export abstract class Reader {
   /** Returns a whole statement, with all its pages joined. */
   async statement(
     wallet: WalletId,
-    { token, from, to, timeZone, ...options }: StatementOptions,
+    { token, from, to, timeZone, by, ...options }: StatementOptions & StatementBasis,
   ): Promise<ledger.Statement> {
     const path = `wallets/${parseField("wallet", WalletId, wallet)}/statement`;
     const pages: ledger.Statement[] = [];
-    const query = { token: tokenName(token), from, to, time_zone: timeZone };
+    const query = { token: tokenName(token), from, to, time_zone: timeZone, by };
     for await (const page of this.#pages(ledger.Statement, path, query, options)) {
       checkPageCount(pages.length);
       pages.push(page);
@@ -316,9 +321,12 @@ export abstract class Reader {
   }
 
   /** Returns a whole statement as CSV, with decimal amounts. It starts with a byte order mark, for Excel. */
-  async statementCsv(wallet: WalletId, { token, from, to, timeZone, ...options }: StatementOptions): Promise<string> {
+  async statementCsv(
+    wallet: WalletId,
+    { token, from, to, timeZone, by, ...options }: StatementOptions & StatementBasis,
+  ): Promise<string> {
     const path = `/v1/wallets/${parseField("wallet", WalletId, wallet)}/statement`;
-    const query = { token: tokenName(token), from, to, time_zone: timeZone, format: "csv" };
+    const query = { token: tokenName(token), from, to, time_zone: timeZone, by, format: "csv" };
     const pages: string[] = [];
     for (let cursor: string | undefined; ;) {
       const text = await this.#transport.open(path, { ...query, cursor }, signalOf(options), readText);

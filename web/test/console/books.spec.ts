@@ -101,7 +101,7 @@ test("two accountants close a period, and the approver sees whether its digest i
   await node.cli("token", "role", "set", "GBP", `accountant=${maker.account.user},${checker.account.user}:2`);
 
   // The digest of January, in which nothing happened.
-  const action = { ...closingAction(await kanjo.trialBalance(token, { date: "2024-01-31" })), through: "2024-02-29" };
+  const action = closingAction({ ...(await kanjo.trialBalance(token, { date: "2024-01-31" })), date: "2024-02-29" });
   const request = { action, reason: { code: "PERIOD_END" }, expires_ms: Date.now() + 3_600_000 };
   const { created } = await maker.account.transaction().add({ type: "action", request }).submit();
   await page.goto(`/#/console/approvals/${created[0]!.id}`);

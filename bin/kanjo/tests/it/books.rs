@@ -40,9 +40,11 @@ pub fn submit(fixture: &Fixture, user: &str, operations: Value) -> String {
 }
 
 fn wrong_close(fixture: &Fixture, through: &str) -> Value {
+    let empty = kanjo_types::books::ClosingBalances::default();
+    let digest = empty.digest(kanjo_types::TokenId(3), through.parse().unwrap());
     let action = json!({
         "type": "close_period", "token": 3, "through": through,
-        "height": fixture.json("status")["height"], "trial_balance": "11".repeat(32),
+        "height": fixture.json("status")["height"], "trial_balance": digest, "lines": [],
     });
     let reason = json!({ "code": "CLOSE", "reference": "" });
     let request = json!({ "action": action, "reason": reason, "expires_ms": now_ms() + 3_600_000 });
@@ -265,6 +267,29 @@ fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
         let error = serde_json::from_slice::<Value>(&output.stdout).unwrap()["error"].take();
         assert_eq!(error["code"], "invalid_proof", "{error}");
     }
+}
+
+#[test]
+fn the_proven_statement_of_a_closed_month_closes_like_its_trial_balance() {
+    let fixture = with_books(&["ann"], "");
+    for (amount, date) in [(1_000, "2023-12-31"), (150, "2024-01-31"), (7, "2024-02-01")] {
+        fixture.run_ok(&format!("token issue EUR ann {amount} --value-date {date}"));
+    }
+    let january = |options: &str| {
+        let range = "--from 2024-01-01 --to 2024-01-31";
+        let it = fixture.json(&format!("statement ann --token EUR {range} {options}"));
+        json!([it["by"], it["opening_balance"], it["closing_balance"], it["is_final"]])
+    };
+    assert_eq!(january(""), json!(["value_date", "100000", "115000", false]));
+    let closed = fixture.json("books close --token EUR --through 2024-01-31");
+    assert_eq!(closed["trial_balance"]["total_credit"], "115000");
+    assert_eq!(january("--time-zone Asia/Tokyo"), json!(["value_date", "100000", "115000", true]));
+    for options in ["--by booking-date", "--time-zone UTC"] {
+        assert_eq!(january(options), json!(["booking_date", "0", "0", true]));
+    }
+    fixture.usage("statement ann --token EUR --to 2024-01-31 --time-zone UTC --by value-date");
+    let camt = fixture.run_ok("statement ann --token EUR --to 2024-01-31 --format camt.053");
+    assert!(camt.contains(r#"CLBD</Cd></CdOrPrtry></Tp><Amt Ccy="EUR">1150.00<"#), "{camt}");
 }
 
 #[test]

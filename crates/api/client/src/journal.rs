@@ -21,13 +21,14 @@ pub(crate) fn encode<const N: usize>(pairs: [(&str, Option<String>); N]) -> Stri
 }
 
 fn statement_path(wallet: WalletId, query: &StatementQuery, cursor: Option<&str>) -> String {
-    let StatementQuery { token, from, to, time_zone } = query.clone();
+    let StatementQuery { token, from, to, time_zone, by } = query.clone();
     let (token, cursor) = (Some(token.to_string()), cursor.map(str::to_owned));
     let query = encode([
         ("token", token),
         ("from", from),
         ("to", to),
         ("time_zone", time_zone),
+        ("by", by.map(|it| it.name().to_owned())),
         ("cursor", cursor),
     ]);
     format!("/v1/wallets/{wallet}/statement?{query}")
@@ -94,6 +95,7 @@ impl Client {
             from: proven.from.clone(),
             to: proven.to.clone(),
             time_zone: Some(proven.time_zone.clone()),
+            by: Some(proven.by),
         };
         let key = |it: &JournalEntry| (it.transaction_id, it.posting, it.direction == Side::Debit);
         let entries = proven.entries.iter_mut().chain(&mut proven.hold_entries);

@@ -8,7 +8,7 @@ pub use trial_balance::{Cutoff, TrialSums};
 
 use crate::journal::AccountKind;
 use crate::{TokenRef, schema};
-use kanjo_types::books::{ClosingBalances, lineage};
+use kanjo_types::books::{ClosingBalances, ClosingLine, lineage};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::{ActionId, Amount, Date, Hash, SignedAmount, TokenId, WalletId};
@@ -117,6 +117,9 @@ pub struct TrialBalance {
     /// the accountant has signed a wrong trial balance.
     #[schema(value_type = Option<schema::Hash>)]
     pub closed_with: Option<Hash>,
+    /// Whether the lines are those that the close has recorded, because the blocks from which the
+    /// node would compute them are pruned. They then have no `label`, and `accounts` is 0.
+    pub is_from_close: bool,
     /// The sum of the debit balances.
     #[schema(value_type = schema::Amount)]
     pub total_debit: Amount,
@@ -192,15 +195,34 @@ pub fn roll_up(
     sums.into_iter().map(total).collect()
 }
 
-/// Returns the digest with which a close commits to these lines, or `None` if a sum overflows.
+/// Returns the part of these lines that a close records, or `None` if a sum overflows.
 #[must_use]
-pub fn digest_of(lines: &[TrialBalanceLine], token: TokenId, date: Date) -> Option<Hash> {
+pub fn closing_balances(lines: &[TrialBalanceLine]) -> Option<ClosingBalances> {
     let mut balances = ClosingBalances::default();
     for line in lines {
         let category = line.category.as_deref().unwrap_or_default();
         balances.add((line.account.name(), category), (line.debit, line.credit))?;
     }
-    Some(balances.digest(token, date))
+    Some(balances)
+}
+
+/// Returns the trial balance that a close has recorded.
+#[must_use]
+pub fn closed_lines(lines: &[ClosingLine]) -> Vec<TrialBalanceLine> {
+    use AccountKind::{Balance, Issuance, Netting, Reserved};
+    let of_kind = |account: AccountKind| {
+        lines.iter().filter(move |it| it.account == account.name()).map(move |it| {
+            TrialBalanceLine {
+                account,
+                category: Some(it.category.clone()).filter(|it| !it.is_empty()),
+                label: None,
+                accounts: 0,
+                debit: it.debit,
+                credit: it.credit,
+            }
+        })
+    };
+    [Balance, Reserved, Issuance, Netting].into_iter().flat_map(of_kind).collect()
 }
 
 /// What interest is to be computed for.

@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
-pub use crate::statement::{Period, PeriodError, Statement, StatementQuery, TotalTooLarge};
+pub use crate::statement::{
+    DateBasis, END_OF_TIME_MS, Period, PeriodError, Statement, StatementQuery, TotalTooLarge,
+};
 
 /// Returns whether a posting is booked: it does more than set money aside or release it.
 #[must_use]

@@ -4,20 +4,43 @@
 //! - Only booked entries change the balance and the totals. A hold changes what is available.
 //! - `opening_balance + total_credits − total_debits = closing_balance` on every page.
 //! - Each page opens with the balances with which the one before it closed.
+//! - By value date, the closing balance is the wallet's part of the trial balance of the last date.
 
-use crate::journal::{AccountKind, JournalEntry, TokenUnit, booked_balance, zoned};
+use crate::journal::{AccountKind, JournalEntry, TokenUnit, booked_balance, is_booked, zoned};
 use crate::{TokenRef, schema, spreadsheet};
 use jiff::civil::Date;
 use jiff::fmt::temporal::DateTimePrinter;
 use jiff::tz::TimeZone;
-use kanjo_types::journal::{Balances, Side};
+use kanjo_types::journal::{Balances, JournalLine, Side};
 use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The end of a period without a last date: the start of the year 10000.
-const END_OF_TIME_MS: u64 = 253_402_300_800_000;
+pub const END_OF_TIME_MS: u64 = 253_402_300_800_000;
+
+/// The date by which a statement selects its entries and computes its balances.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum DateBasis {
+    /// The date of the entry's block. A statement of past days never changes.
+    BookingDate,
+    /// The date for which the entry counts in the books. It can change until its days are closed.
+    ValueDate,
+}
+
+impl DateBasis {
+    /// Returns the name that JSON uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::BookingDate => "booking_date",
+            Self::ValueDate => "value_date",
+        }
+    }
+}
 
 /// A range of whole days in a time zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +55,8 @@ pub struct Period {
     pub from_ms: u64,
     /// The first millisecond after the period.
     pub to_ms: u64,
+    /// The date by which entries belong to it.
+    pub by: DateBasis,
 }
 
 /// The reason why parameters do not describe a [`Period`].
@@ -46,6 +71,9 @@ pub enum PeriodError {
     /// The period is empty.
     #[error("`to` is before `from`; the statement includes both dates.")]
     Empty,
+    /// Value dates were asked for, but the days are not those of the token's books.
+    #[error("A statement by value date needs a token with books, and their time zone.")]
+    NoValueDates,
 }
 
 impl PeriodError {
@@ -56,6 +84,7 @@ impl PeriodError {
             Self::Date(field) => field,
             Self::TimeZone => "time_zone",
             Self::Empty => "to",
+            Self::NoValueDates => "by",
         }
     }
 }
@@ -102,6 +131,39 @@ impl Period {
         }
     }
 
+    /// Sets the basis: by default the value date, if the days are those of the token's books.
+    ///
+    /// # Errors
+    /// Returns [`PeriodError::NoValueDates`] if value dates are asked for, and the days are others.
+    pub fn dated_by(self, by: Option<DateBasis>, unit: &TokenUnit) -> Result<Self, PeriodError> {
+        let [from, to] = [self.from, self.to].map(|date| date.map(|it| it.to_string()));
+        let in_books = |zone| Self::in_zone(from.as_deref(), to.as_deref(), zone).ok();
+        let books = unit.books_zone.clone().and_then(in_books);
+        let has_same_days =
+            books.is_some_and(|it| (it.from_ms, it.to_ms) == (self.from_ms, self.to_ms));
+        match (by, has_same_days) {
+            (Some(DateBasis::ValueDate), false) => Err(PeriodError::NoValueDates),
+            (Some(DateBasis::ValueDate) | None, true) => {
+                Ok(Self { by: DateBasis::ValueDate, ..self })
+            }
+            (Some(DateBasis::BookingDate), _) | (None, false) => Ok(self),
+        }
+    }
+
+    /// Returns whether a line is before the period, in it or after it.
+    #[must_use]
+    pub fn place_of(&self, line: &JournalLine) -> Ordering {
+        let is_dated = self.by == DateBasis::ValueDate && is_booked(&line.posting);
+        let (is_before, is_after) = match line.posting.value_date.filter(|_| is_dated) {
+            Some(date) => (
+                self.from.is_some_and(|from| date.civil() < from),
+                self.to.is_some_and(|to| date.civil() > to),
+            ),
+            None => (line.time_ms < self.from_ms, line.time_ms >= self.to_ms),
+        };
+        is_after.cmp(&is_before)
+    }
+
     fn in_zone(from: Option<&str>, to: Option<&str>, zone: TimeZone) -> Result<Self, PeriodError> {
         let bound = |text: &str, field, days_later: i64| {
             // The parser also accepts a time of day, which would be ignored.
@@ -118,7 +180,7 @@ impl Period {
         let (to, to_ms) = to.map(|text| bound(text, "to", 1)).transpose()?.unzip();
         let (from_ms, to_ms) = (from_ms.unwrap_or(0), to_ms.unwrap_or(END_OF_TIME_MS));
         if from_ms < to_ms {
-            Ok(Self { from, to, zone, from_ms, to_ms })
+            Ok(Self { from, to, zone, from_ms, to_ms, by: DateBasis::BookingDate })
         } else {
             Err(PeriodError::Empty)
         }
@@ -136,6 +198,8 @@ pub struct StatementQuery {
     pub to: Option<String>,
     /// The IANA time zone of the dates; by default that of the token's books, or else UTC.
     pub time_zone: Option<String>,
+    /// The basis; by default the value date, if the days are those of the token's books.
+    pub by: Option<DateBasis>,
 }
 
 /// A sum of amounts exceeds 2¹²⁸ − 1.
@@ -166,6 +230,8 @@ pub struct Statement {
     /// The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books.
     #[schema(examples("Asia/Tokyo"))]
     pub time_zone: String,
+    /// The date by which the entries are selected. Either way they are in the order of booking.
+    pub by: DateBasis,
     /// The start of the period, in milliseconds since 1970-01-01 UTC.
     pub from_ms: u64,
     /// The first millisecond after the period.
@@ -199,8 +265,8 @@ pub struct Statement {
     /// The entries that are not booked, oldest first: a credit of the account `reserved` where
     /// money was set aside, and of the account `balance` where it was released.
     pub hold_entries: Vec<JournalEntry>,
-    /// Whether this is the last page and the ledger has a block after the period, so that no entry
-    /// can be added.
+    /// Whether this is the last page and no entry can be added: the ledger has a block after the
+    /// period or, by value date, the period is closed.
     pub is_final: bool,
     /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
     pub next_cursor: Option<String>,
@@ -240,6 +306,7 @@ impl Statement {
             from: period.from.map(|date| date.to_string()),
             to: period.to.map(|date| date.to_string()),
             time_zone: name_of(&period.zone),
+            by: period.by,
             from_ms: period.from_ms,
             to_ms: period.to_ms,
             opening_balance: booked_balance(opening),
@@ -257,6 +324,44 @@ impl Statement {
         }
     }
 
+    /// Returns the statement of a wallet that had `opening` at the period's first millisecond.
+    /// `lines` are all of its lines since, up to the last that can count for the period.
+    ///
+    /// # Errors
+    /// Returns [`TotalTooLarge`] if a sum overflows.
+    pub fn of_lines(
+        wallet: WalletId,
+        unit: &TokenUnit,
+        period: &Period,
+        mut opening: Balances,
+        lines: Vec<JournalLine>,
+    ) -> Result<Self, TotalTooLarge> {
+        for line in lines.iter().filter(|line| period.place_of(line).is_lt()) {
+            opening.balance = opening.balance.checked_add(line.change()).ok_or(TotalTooLarge)?;
+        }
+        let mut statement = Self::new(wallet, unit, period, opening);
+        for line in lines.into_iter().filter(|line| period.place_of(line).is_eq()) {
+            statement.push(JournalEntry::new(line, unit, &period.zone))?;
+        }
+        Ok(statement)
+    }
+
+    /// Replaces an entry's running balances with those that count only this statement's dates.
+    fn restate(&self, entry: &mut JournalEntry) -> Option<()> {
+        let amount = SignedAmount::from(entry.amount);
+        let booked = match entry.direction {
+            _ if !entry.is_booked => self.closing_balance,
+            Side::Debit => self.closing_balance.checked_sub(amount)?,
+            Side::Credit => self.closing_balance.checked_add(amount)?,
+        };
+        // Holds are never back-dated, so those after the period do not count.
+        entry.reserved = entry.reserved.filter(|_| entry.time_ms < self.to_ms);
+        let reserved = *entry.reserved.get_or_insert(self.closing_reserved);
+        entry.balance = Some(booked.checked_sub(reserved.into())?);
+        entry.booked = Some(booked);
+        Some(())
+    }
+
     /// Returns the zone that `time_zone` stands for.
     ///
     /// # Errors
@@ -270,7 +375,10 @@ impl Statement {
     ///
     /// # Errors
     /// Returns [`TotalTooLarge`] and changes nothing if a total would overflow.
-    pub fn push(&mut self, entry: JournalEntry) -> Result<(), TotalTooLarge> {
+    pub fn push(&mut self, mut entry: JournalEntry) -> Result<(), TotalTooLarge> {
+        if self.by == DateBasis::ValueDate {
+            self.restate(&mut entry).ok_or(TotalTooLarge)?;
+        }
         if entry.is_booked {
             let total = match entry.direction {
                 Side::Debit => &mut self.total_debits,

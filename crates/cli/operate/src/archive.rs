@@ -5,7 +5,7 @@ use kanjo_backup::Target;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
-use kanjo_cli_kit::output::text::{bold, green, grouped, parse_duration};
+use kanjo_cli_kit::output::text::{bold, green, grouped, note, parse_duration};
 use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::say;
 use kanjo_node::persist::archive::ArchiveLedgerError;
@@ -34,7 +34,8 @@ pub struct ArchiveArgs {
     /// Archive directory, which is created if it does not exist, or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "DIR", required_unless_present_any = ["drop", "detach"])]
     to: Option<Target>,
-    /// Delete the blocks instead. This node can then no longer serve them.
+    /// Delete the blocks instead. This node can then no longer serve them, nor compute a trial
+    /// balance or interest for their days: close those periods and pay their interest first.
     #[arg(long, conflicts_with = "to")]
     drop: bool,
     /// Treat the archived blocks as deleted, because the archive is lost. --to reverses this.
@@ -51,7 +52,7 @@ pub struct RetentionArgs {
     /// Archive for older blocks: a directory, or s3://BUCKET/PREFIX. Give each node its own.
     #[arg(long, value_name = "DIR", requires = "keep", group = "old_blocks")]
     pub(crate) archive: Option<Target>,
-    /// Delete older blocks, once a snapshot replaces them.
+    /// Delete older blocks, once a snapshot replaces them and no token's books need them.
     #[arg(long, requires = "keep", group = "old_blocks")]
     prune: bool,
     /// Minimum number of transactions between snapshots. A standalone node builds one sooner if it
@@ -124,6 +125,12 @@ pub fn archive(ctx: &Context, args: &ArchiveArgs) -> CliResult {
     let now_ms = kanjo_node::clock::offline_time_ms(&args.data);
     let done = kanjo_node::persist::archive::archive(&args.data, &archiving, now_ms)
         .map_err(to_cli_error)?;
+    if args.drop && done.segments > 0 {
+        note(
+            "warning: the days of the deleted blocks can no longer be closed or bear interest; \
+             'kanjo node --prune' keeps the blocks that books still need",
+        );
+    }
     if ctx.json {
         print_json(&json!({
             "segments": done.segments,

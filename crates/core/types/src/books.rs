@@ -8,6 +8,7 @@
 //! # Invariants
 //! - Nothing is dated into the future or into a closed period. Only a correction that the
 //!   accountant has approved is dated into the days for which a wallet's interest was paid.
+//! - A close holds its trial balance, whose debits equal its credits.
 //! - A close and an interest payment name the height at which they were computed, and fail if
 //!   something that they depend on was back-dated since.
 //! - No two imports cover the same day of a wallet.
@@ -100,6 +101,17 @@ pub struct ClassificationRecord {
     /// The category's normal side.
     pub normal_side: Side,
     /// The first date on which it applies.
+    pub since: Date,
+    /// What the previous version says. Reports of earlier dates need it after that is pruned.
+    pub replaced: Option<ReplacedCategory>,
+}
+
+/// The category that a wallet had before it was classified again.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct ReplacedCategory {
+    /// The category.
+    pub category: String,
+    /// The first date on which it applied.
     pub since: Date,
 }
 
@@ -256,6 +268,24 @@ pub struct CloseRecord {
     pub trial_balance: Hash,
     /// The action that closed it.
     pub action: ActionId,
+    /// The ledger time of the close. No later block has an entry that counts for the period.
+    pub time_ms: u64,
+    /// The trial balance.
+    pub lines: Vec<ClosingLine>,
+}
+
+/// A line of a closed trial balance: the accounts of one kind and category.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClosingLine {
+    /// The kind of the accounts: `balance`, `reserved`, `issuance` or `netting`.
+    pub account: String,
+    /// The wallets' category; empty for accounts that belong to no wallet.
+    pub category: String,
+    /// The sum of the debit balances.
+    pub debit: Amount,
+    /// The sum of the credit balances.
+    pub credit: Amount,
 }
 
 /// An entry of a wallet in the ledger from which it is moved in.
@@ -294,6 +324,18 @@ impl ClosingBalances {
         Some(())
     }
 
+    /// Returns the lines in ascending order.
+    #[must_use]
+    pub fn lines(self) -> Vec<ClosingLine> {
+        let line = |((account, category), (debit, credit))| ClosingLine {
+            account,
+            category,
+            debit,
+            credit,
+        };
+        self.0.into_iter().map(line).collect()
+    }
+
     /// Returns the digest of the token, the date and the lines in ascending order.
     #[must_use]
     pub fn digest(&self, token: TokenId, date: Date) -> Hash {
@@ -314,6 +356,32 @@ pub(crate) fn check_category(category: &str, field: &'static str) -> FieldResult
         && category.split(CATEGORY_SEPARATOR).count() <= CATEGORY_DEPTH_MAX
         && category.split(CATEGORY_SEPARATOR).all(is_name);
     if is_valid { Ok(()) } else { Err((Refusal::InvalidCategory, field)) }
+}
+
+/// Checks that `lines` are a trial balance in its canonical form, and that it has this digest.
+pub(crate) fn check_closing(
+    token: TokenId,
+    through: Date,
+    lines: &[ClosingLine],
+    digest: Hash,
+) -> FieldResult {
+    let invalid = (Refusal::InvalidTrialBalance, "lines");
+    let mut balances = ClosingBalances::default();
+    let (mut debits, mut credits) = (Amount::ZERO, Amount::ZERO);
+    for ClosingLine { account, category, debit, credit } in lines {
+        match account.as_str() {
+            "balance" | "reserved" => check_category(category, "lines")?,
+            "issuance" | "netting" if category.is_empty() => {}
+            _ => return Err(invalid),
+        }
+        balances.add((account, category), (*debit, *credit)).ok_or(invalid)?;
+        debits = debits.checked_add(*debit).ok_or(invalid)?;
+        credits = credits.checked_add(*credit).ok_or(invalid)?;
+    }
+    if balances.digest(token, through) != digest {
+        return Err((Refusal::InvalidTrialBalance, "trial_balance"));
+    }
+    if debits == credits && balances.lines() == lines { Ok(()) } else { Err(invalid) }
 }
 
 pub(crate) fn check_time_zone(rule: &str) -> FieldResult {

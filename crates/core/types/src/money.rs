@@ -4,6 +4,7 @@
 use crate::access::Access;
 use crate::amount::Amount;
 use crate::block::{Header, Receipt};
+use crate::books::{ClosingLine, check_closing};
 use crate::calendar::parse_time_zone;
 use crate::date::Date;
 use crate::field::{
@@ -598,7 +599,7 @@ pub enum AdminAction {
         #[serde(default)]
         overdraw: Vec<WalletId>,
     },
-    /// Closes the books up to a date that is over, for good, and commits to their trial balance.
+    /// Closes the books up to a date that is over, for good, and records their trial balance.
     /// Requires the accountant role.
     ClosePeriod {
         /// The token.
@@ -610,6 +611,8 @@ pub enum AdminAction {
         height: u64,
         /// The digest of the trial balance as of that date.
         trial_balance: Hash,
+        /// Its lines, by account and then by category, without those that are zero.
+        lines: Vec<ClosingLine>,
     },
     /// Cancels what is still owed on a claim. That amount stays reversed, so that it cannot go back
     /// a second time. Requires the reverser role.
@@ -860,11 +863,10 @@ impl AdminAction {
             Self::Recover { access, .. } => {
                 Ok(access.check().map_err(|_| (Refusal::InvalidKeys, "access"))?)
             }
-            Self::Freeze { .. }
-            | Self::Unfreeze { .. }
-            | Self::Audit { .. }
-            | Self::CancelClaim { .. }
-            | Self::ClosePeriod { .. } => Ok(()),
+            Self::ClosePeriod { token, through, trial_balance, lines, .. } => {
+                Ok(check_closing(*token, *through, lines, *trial_balance)?)
+            }
+Self::Freeze { .. } | Self::Unfreeze { .. } | Self::Audit { .. } | Self::CancelClaim { .. } => Ok(()),
         }
     }
 }

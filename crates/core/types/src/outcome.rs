@@ -466,6 +466,8 @@ codes! {
             limit is at most 2^106.";
         HiddenBalance = 61, "hidden_balance", "A contract read another customer's balance or allowance, or made a payment that \
             depends on one and did not complete. Without the scope read-all, such a call has no outcome.";
+        InvalidTrialBalance = 62, "invalid_trial_balance", "A close needs the lines of its trial balance and their digest: in \
+            order, none twice or zero, and with equal debits and credits.";
     }
 }
 

@@ -13,7 +13,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use kanjo_api::books::{
     Accrual, AccrualPage, AccrualQuery, BooksView, Categories, Category, CategoryView, CloseView,
-    Cutoff, Lookup, TrialBalance, TrialBalanceLine, TrialBalanceQuery, digest_of, roll_up,
+    Cutoff, Lookup, TrialBalance, TrialBalanceLine, TrialBalanceQuery, closed_lines,
+    closing_balances, roll_up,
 };
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
@@ -114,9 +115,54 @@ fn cutoff(
     Ok((cutoff, time_ms))
 }
 
+/// The lines of a trial balance, and the last block that they count.
+struct Totals {
+    height: u64,
+    time_ms: u64,
+    is_over: bool,
+    lines: Vec<TrialBalanceLine>,
+}
+
+/// Sums the accounts of a token, backwards from the present.
+async fn sum_accounts(
+    api: &Api,
+    token: TokenId,
+    query: TrialBalanceQuery,
+    books: Option<BooksRecord>,
+) -> Result<Totals, ApiError> {
+    let (reader, request) = (api.reader.clone(), CancelOnDrop::default());
+    // The permit also bounds the memory of the scans that wait to be rolled back.
+    let mut permit = match query.date.is_some() || query.height.is_some() {
+        true => Some(HISTORY_SCANS.acquire(&caller()).await),
+        false => None,
+    };
+    let memory_bytes = api.trial_balance_bytes;
+    let start = move || {
+        let (cutoff, time_ms) = cutoff(&reader, &query, books.as_ref())?;
+        let is_over = query.date.is_some_and(|date| time_ms >= date.end_ms(&cutoff.zone));
+        let (point, default) =
+            ((cutoff.height, time_ms, is_over), books.map(|it| it.default_category));
+        Ok((point, TrialScan::new(&reader, token, cutoff, default, memory_bytes)))
+    };
+    let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
+    let mut is_scanning = true;
+    while is_scanning {
+        wait_final(api, scan.sums.newest_height()).await?;
+        let (reader, cancellation, held) = (api.reader.clone(), request.0.clone(), permit);
+        let pass = move || {
+            scan.roll_back(&reader, &cancellation)?;
+            Ok((scan.next_pass(&reader), scan, held))
+        };
+        (is_scanning, scan, permit) = run_blocking(&STATE_SCANS, pass).await?;
+    }
+    let lines = blocking(move || scan.sums.finish().map_err(too_large)).await?;
+    Ok(Totals { height, time_ms, is_over, lines })
+}
+
 /// Returns the trial balance of a token: the balances of all its accounts, summed by category and
 /// rolled up by the tree. Debits equal credits. With a date, it has the entries up to that value
-/// date and the categories of that date; the node then reads all blocks since.
+/// date and the categories of that date; the node then reads all blocks since. If they are pruned,
+/// it returns the trial balance that the close of that date has recorded.
 #[utoipa::path(get, path = "/v1/trial-balance", tag = "journal", operation_id = "get_trial_balance",
     params(
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
@@ -130,45 +176,34 @@ pub(super) async fn trial_balance(
     Query(query): Query<TrialBalanceQuery>,
 ) -> ApiResult<TrialBalance> {
     let TokenUnit { id: token, symbol, decimals, .. } = unit_of(&api, &query.token)?;
-    let (date, reader) = (query.date, api.reader.clone());
+    let (date, asked_height) = (query.date, query.height);
     let read =
         |rows: &mut TrackedReader<'_>| Ok(rows.get::<BooksRecord>(RowKey::token(token)).cloned());
     let books = read_final(&api, read).await?;
-    let (has_books, request) = (books.is_some(), CancelOnDrop::default());
-    // The permit also bounds the memory of the scans that wait to be rolled back.
-    let mut permit = match date.is_some() || query.height.is_some() {
-        true => Some(HISTORY_SCANS.acquire(&caller()).await),
-        false => None,
-    };
-    let memory_bytes = api.trial_balance_bytes;
-    let start = move || {
-        let (cutoff, time_ms) = cutoff(&reader, &query, books.as_ref())?;
-        let is_over = date.is_some_and(|date| time_ms >= date.end_ms(&cutoff.zone));
-        let (point, default) =
-            ((cutoff.height, time_ms, is_over), books.map(|it| it.default_category));
-        Ok((point, TrialScan::new(&reader, token, cutoff, default, memory_bytes)))
-    };
-    let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
-    let mut is_scanning = true;
-    while is_scanning {
-        wait_final(&api, scan.sums.newest_height()).await?;
-        let (reader, cancellation, held) = (api.reader.clone(), request.0.clone(), permit);
-        let pass = move || {
-            scan.roll_back(&reader, &cancellation)?;
-            Ok((scan.next_pass(&reader), scan, held))
-        };
-        (is_scanning, scan, permit) = run_blocking(&STATE_SCANS, pass).await?;
-    }
+    let has_books = books.is_some();
+    let computed = sum_accounts(&api, token, query, books).await;
     let read = |rows: &mut TrackedReader<'_>| {
         let closes = rows.ledger.auxiliary(Table::Closes);
-        let close = date.and_then(|date| closes.get(&RowKey::close(token, date)));
-        let close = close.filter(|row| row.location().height <= height);
-        let close = close.and_then(|row| CloseRecord::from_record(&row.record));
-        Ok((chart(rows, token), close.map(|it| it.trial_balance)))
+        let row = date.and_then(|date| closes.get(&RowKey::close(token, date)));
+        let close = row.and_then(|row| {
+            rows.track(row.location());
+            Some((CloseRecord::from_record(&row.record)?.clone(), row.location().height))
+        });
+        Ok((chart(rows, token), close))
     };
-    let (chart, closed_with) = read_final(&api, read).await?;
+    let (chart, close) = read_final(&api, read).await?;
+    let is_from_close = computed.is_err();
+    let Totals { height, time_ms, is_over, lines } = match (computed, &close) {
+        (Err(error), Some((close, height)))
+            if error.body.status == StatusCode::GONE.as_u16() && asked_height.is_none() =>
+        {
+            let lines = closed_lines(&close.lines);
+            Totals { height: *height, time_ms: close.time_ms, is_over: true, lines }
+        }
+        (computed, _) => computed?,
+    };
+    let closed_with = close.filter(|(_, at)| *at <= height).map(|(it, _)| it.trial_balance);
     let finish = move || {
-        let lines = scan.sums.finish().map_err(too_large)?;
         let sides: BTreeMap<_, _> =
             chart.iter().map(|it| (&*it.category, it.normal_side)).collect();
         let total = |side: fn(&TrialBalanceLine) -> Amount| {
@@ -178,7 +213,8 @@ pub(super) async fn trial_balance(
         let categories = roll_up(&lines, |it| sides.get(it).copied().unwrap_or(Side::Credit));
         let ((total_debit, total_credit), categories) =
             totals.zip(categories).ok_or_else(|| too_large(TotalTooLarge))?;
-        let digest = date.filter(|_| has_books).and_then(|it| digest_of(&lines, token, it));
+        let closable = date.filter(|_| has_books);
+        let digest = closable.and_then(|date| Some(closing_balances(&lines)?.digest(token, date)));
         Ok(Json(TrialBalance {
             token,
             symbol,
@@ -191,6 +227,7 @@ pub(super) async fn trial_balance(
             categories,
             digest,
             closed_with,
+            is_from_close,
             total_debit,
             total_credit,
         }))

@@ -1,18 +1,25 @@
 //! The journal of a wallet, and its statements with their proofs.
+//!
+//! Nothing is dated into the future, so a statement by value date starts at the same block as one
+//! by booking date. It reads on until no back-dated entry can follow. Its cursor carries the
+//! balances, so that only the first page looks for entries that change the opening balance.
 
 use super::access::Caller;
 use super::extract::{Path, Query, unknown_token};
+use super::limits::CancelOnDrop;
 use super::lookup::{
-    blocking, page_limit, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
+    blocking, page_limit, read_final, unknown_cursor, unknown_wallet, wait_final, wait_indexed,
 };
 use super::proof::{blocking_file, query_state, state_proof, state_version_proof};
+use super::responses::TrackedReader;
 use super::{Api, ApiResult, timeline};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::journal::{
-    JournalEntry, JournalPage, Period, Statement, TokenUnit, TotalTooLarge, is_booked,
+    DateBasis, END_OF_TIME_MS, JournalEntry, JournalPage, Period, PeriodError, Statement,
+    TokenUnit, TotalTooLarge, is_booked,
 };
 use kanjo_api::timeline::{join_cursor, split_cursor};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
@@ -22,15 +29,18 @@ use kanjo_limits::FairSemaphore;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::persist::index_keys::VERSION_STRIDE;
 use kanjo_node_data::query::journal::{Labeller, token_unit};
+use kanjo_node_data::query::payment_list::first_height_from;
 use kanjo_node_data::query::proofs::ProofTarget;
 use kanjo_node_data::query::reader::Reader;
-use kanjo_node_data::query::state_history::{Start, StateHistory, StoredVersion};
+use kanjo_node_data::query::state_history::{Cancellation, Start, StateHistory, StoredVersion};
 use kanjo_proof::account_statement::StatementAnchor;
 use kanjo_proof::proof::StateProof;
 use kanjo_proof::{Proof, ProofFile, StatementProof};
-use kanjo_types::WalletId;
-use kanjo_types::journal::{Balances, Side};
+use kanjo_types::books::{BooksRecord, CloseRecord};
+use kanjo_types::journal::{Balances, JournalLine, Side};
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::stored::Location;
+use kanjo_types::{Amount, Date, SignedAmount, WalletId};
 use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
 use utoipa::ToSchema;
@@ -52,29 +62,143 @@ pub(super) fn unit_of(api: &Api, token: &TokenRef) -> Result<TokenUnit, ApiError
 
 fn parse_period(dates: [&Option<String>; 3], unit: &TokenUnit) -> Result<Period, ApiError> {
     let [from, to, zone] = dates.map(Option::as_deref);
-    Period::of_token(from, to, zone, unit)
-        .map_err(|it| ApiError::bad_request(it.to_string(), it.field()))
+    Period::of_token(from, to, zone, unit).map_err(bad_period)
 }
 
-/// Returns the number and location of the newest version of a wallet's state, once it is final and
-/// the index covers the earlier ones.
+fn bad_period(error: PeriodError) -> ApiError {
+    ApiError::bad_request(error.to_string(), error.field())
+}
+
+/// The newest version of a wallet's state.
+#[derive(Clone, Copy)]
+struct NewestVersion {
+    number: u64,
+    at: Location,
+    balances: Balances,
+}
+
+/// Returns the newest version of a wallet's state, once it is final and the index covers the
+/// earlier ones.
 async fn newest_version(
     api: &Api,
     wallet: WalletId,
     unit: &TokenUnit,
-) -> Result<Option<(u64, Location)>, ApiError> {
+) -> Result<Option<NewestVersion>, ApiError> {
     let newest = {
         let ledger = api.reader.ledger.read();
         ledger.wallets().get(&wallet).ok_or_else(unknown_wallet)?;
-        ledger.states().get(&(wallet, unit.id)).map(|row| (row.version, row.location()))
+        ledger.states().get(&(wallet, unit.id)).map(|row| NewestVersion {
+            number: row.version,
+            at: row.location(),
+            balances: Balances::new(row.balance, &row.extra()),
+        })
     };
-    if let Some((version, at)) = newest {
+    if let Some(NewestVersion { number, at, .. }) = newest {
         wait_final(api, at.height).await?;
-        if version > VERSION_STRIDE {
+        if number > VERSION_STRIDE {
             wait_indexed(api).await?;
         }
     }
     Ok(newest)
+}
+
+/// Where a page continues. Its text form is its numbers, joined by dots.
+#[derive(Clone, Copy)]
+struct Cursor {
+    version: u64,
+    /// The number of the version's entries to skip.
+    skipped: usize,
+    /// In a statement by value date, what the earlier pages have computed.
+    carry: Option<Carry>,
+}
+
+#[derive(Clone, Copy)]
+struct Carry {
+    /// The back-dated entries up to this height are in the opening balance of the first page.
+    backdated_height: u64,
+    /// The closing balances of the previous page.
+    balances: Balances,
+}
+
+impl Cursor {
+    fn parse(text: &str) -> Option<Self> {
+        let numbers = text.split('.').map(|it| it.parse().ok()).collect::<Option<Vec<u128>>>()?;
+        let (&[version, skipped], carry) = numbers.split_first_chunk()?;
+        let carry = match *carry {
+            [] => None,
+            [height, loss, gain, reserved] => Some(Carry {
+                backdated_height: height.try_into().ok()?,
+                balances: Balances {
+                    balance: SignedAmount::between(loss, gain),
+                    reserved: Amount(reserved),
+                },
+            }),
+            _ => return None,
+        };
+        let version = version.try_into().ok().filter(|it| *it > 0)?;
+        Some(Self { version, skipped: skipped.try_into().ok()?, carry })
+    }
+
+    fn text(self, api: &Api) -> String {
+        let carry = self.carry.map(|Carry { backdated_height, balances }| {
+            let Balances { balance, reserved } = balances;
+            format!(".{backdated_height}.{}.{}.{}", balance.loss(), balance.gain(), reserved.0)
+        });
+        let place = format!("{}.{}{}", self.version, self.skipped, carry.unwrap_or_default());
+        join_cursor(place, api.reader.timelines.read().current())
+    }
+}
+
+/// Parses a cursor. These lists run forwards, so one of an earlier timeline could skip entries.
+fn parse_cursor(api: &Api, cursor: Option<&str>) -> Result<Option<Cursor>, ApiError> {
+    let Some(text) = cursor else { return Ok(None) };
+    let parsed = split_cursor(text).and_then(|(place, it)| Some((Cursor::parse(place)?, it)));
+    let (cursor, timeline) = parsed.ok_or_else(unknown_cursor)?;
+    timeline::check(api, timeline, None, "cursor").map(|()| Some(cursor))
+}
+
+/// How far into the ledger's history the entries that count for a period can be.
+#[derive(Clone, Copy, Default)]
+struct Backdating {
+    /// The height of the last back-dating in the token.
+    height: u64,
+    /// The time from which no block has an entry that is dated before the period.
+    before_until_ms: u64,
+    /// The same for an entry that is dated back into it.
+    within_until_ms: u64,
+    is_closed: bool,
+}
+
+impl Backdating {
+    async fn of(api: &Arc<Api>, unit: &TokenUnit, period: &Period) -> Result<Self, ApiError> {
+        let date = |civil| Date::try_from(civil).ok();
+        let eve = period.from.and_then(date).and_then(|from| from.plus_days(-1));
+        let last = period.to.and_then(date);
+        let read = |rows: &mut TrackedReader<'_>| {
+            let books = rows.get::<BooksRecord>(RowKey::token(unit.id));
+            let closed_ms = |date: Option<Date>| {
+                let keys = (RowKey::close(unit.id, date?), RowKey::range_of_token(unit.id).1);
+                let row = rows.ledger.auxiliary(Table::Closes).range(&keys.0, &keys.1).next()?;
+                CloseRecord::from_record(&row.record).map(|close| close.time_ms + 1)
+            };
+            Ok((books.map_or(0, |it| it.backdated_height), closed_ms(eve), closed_ms(last)))
+        };
+        let (height, eve_closed_ms, closed_ms) = read_final(api, read).await?;
+        let reader = api.reader.clone();
+        let ended_ms = blocking(move || match reader.store.log.signed_header(height) {
+            // Then all blocks that a statement can read are later.
+            Err(_) if height < reader.store.log.first_available() => Ok(0),
+            header => Ok(header?.header.time_ms + 1),
+        });
+        let ended_ms = ended_ms.await?;
+        let until = |closed_ms: Option<u64>| closed_ms.unwrap_or(END_OF_TIME_MS).min(ended_ms);
+        Ok(Self {
+            height,
+            before_until_ms: eve.map_or(0, |_| until(eve_closed_ms)),
+            within_until_ms: until(closed_ms),
+            is_closed: closed_ms.is_some(),
+        })
+    }
 }
 
 /// The entries that a request asks for.
@@ -82,8 +206,9 @@ struct Selection {
     wallet: WalletId,
     unit: TokenUnit,
     period: Period,
-    /// The version at which to continue, and the number of its entries to skip.
-    cursor: Option<(u64, usize)>,
+    /// The default, unless the period is by value date.
+    backdating: Backdating,
+    cursor: Option<Cursor>,
     limit: usize,
     /// Whether to skip the debit of a posting that is not booked, so that no page ends inside one.
     is_statement: bool,
@@ -93,94 +218,155 @@ struct Selection {
 struct EntryPage {
     opening: Balances,
     entries: Vec<JournalEntry>,
-    next_cursor: Option<String>,
+    next: Option<Cursor>,
 }
 
-/// Parses a cursor. These lists run forwards, so one of an earlier timeline could skip entries.
-fn parse_cursor(api: &Api, cursor: Option<&str>) -> Result<Option<(u64, usize)>, ApiError> {
-    let parse = |text| {
-        let (place, timeline) = split_cursor(text)?;
-        let (version, skipped) = place.split_once('.')?;
-        Some((version.parse().ok().filter(|it| *it > 0)?, skipped.parse().ok()?, timeline))
-    };
-    let Some(text) = cursor else { return Ok(None) };
-    let (version, skipped, timeline) = parse(text).ok_or_else(unknown_cursor)?;
-    timeline::check(api, timeline, None, "cursor").map(|()| Some((version, skipped)))
+fn lines_of(stored: &StoredVersion) -> Result<(Balances, Vec<JournalLine>), HistoryError> {
+    let journal = &stored.version.journal;
+    let damaged = |_| HistoryError::NoSuchVersion { height: journal.height };
+    journal.lines(&stored.version.state).map_err(damaged)
 }
 
 impl Selection {
     async fn read(self, api: Arc<Api>, caller: Caller) -> Result<(Self, EntryPage), ApiError> {
         let newest = newest_version(&api, self.wallet, &self.unit).await?;
-        if self.cursor.map(|(version, _)| version) > newest.map(|(version, _)| version) {
+        let is_by_value = self.period.by == DateBasis::ValueDate;
+        if self.cursor.map(|it| it.version) > newest.map(|it| it.number)
+            || self.cursor.is_some_and(|it| it.carry.is_some() != is_by_value)
+        {
             return Err(unknown_cursor());
         }
-        let Some((newest, at)) = newest else { return Ok((self, EntryPage::default())) };
+        let Some(newest) = newest else { return Ok((self, EntryPage::default())) };
+        let request = CancelOnDrop::default();
+        let cancellation = request.0.clone();
         blocking(move || {
-            let (start, skipped) = match self.cursor {
-                Some((version, skipped)) => (Start::After(version - 1), skipped.min(PAGE_MAX)),
-                None => (Start::Time(self.period.from_ms), 0),
+            let reader = &*api.reader;
+            let (first, is_exact) = match self.period.from {
+                Some(_) => first_height_from(reader, self.period.from_ms)?,
+                None => (0, true),
             };
-            let mut history = StateHistory::new(
-                &api.reader,
-                (self.wallet, self.unit.id),
-                newest,
-                at,
-                Some(caller.0.viewer()),
-            );
-            // One posting more shows whether there is a next page.
-            let versions = history.page(start, self.period.to_ms, skipped + self.limit + 1)?;
-            let mut page = self.entries(versions, start, newest)?;
-            let timeline = api.reader.timelines.read().current();
-            page.next_cursor = page.next_cursor.map(|place| join_cursor(place, timeline));
+            let history = |viewer| {
+                let key = (self.wallet, self.unit.id);
+                let mut it = StateHistory::new(reader, key, newest.number, newest.at, viewer);
+                it.first_height = if is_exact { first } else { 0 };
+                it
+            };
+            let mut labelled = history(Some(caller.0.viewer()));
+            let mut page = self.page(&mut labelled, self.cursor, newest)?;
+            // By value date, many versions can have nothing for the period.
+            while is_by_value && page.entries.is_empty() && page.next.is_some() {
+                cancellation.check()?;
+                let later = self.page(&mut labelled, page.next, newest)?;
+                page = EntryPage { opening: page.opening, ..later };
+            }
+            match self.cursor.and_then(|it| it.carry) {
+                Some(carry) => page.opening = carry.balances,
+                None => self.add_backdated(&mut history(None), &mut page.opening, &cancellation)?,
+            }
+            drop(labelled);
             Ok((self, page))
         })
         .await
     }
 
-    fn entries(
+    /// Adds to `opening` the entries that were booked since the period began, and dated before it.
+    fn add_backdated(
         &self,
-        versions: Vec<StoredVersion>,
-        start: Start,
-        newest: u64,
-    ) -> Result<EntryPage, ApiError> {
-        let mut page = EntryPage::default();
-        let mut labeller = Labeller::default();
-        for StoredVersion { version, labels } in versions {
-            let number = version.state.version;
-            let journal = &version.journal;
-            let is_base = start.is_after(&version);
-            if journal.time_ms >= self.period.to_ms && !is_base {
-                return Ok(EntryPage { next_cursor: None, ..page });
+        history: &mut StateHistory<'_>,
+        opening: &mut Balances,
+        cancellation: &Cancellation,
+    ) -> Result<(), ApiError> {
+        let Backdating { height, before_until_ms, .. } = self.backdating;
+        let mut next = Some(Start::Time(self.period.from_ms));
+        while let Some(start) = next.take().filter(|_| before_until_ms > self.period.from_ms) {
+            cancellation.check()?;
+            let versions = history.page(start, before_until_ms, PAGE_MAX)?;
+            for stored in versions.iter().filter(|it| !start.is_after(&it.version)) {
+                let version = &stored.version;
+                if version.journal.time_ms >= before_until_ms || version.journal.height > height {
+                    return Ok(());
+                }
+                for line in lines_of(stored)?.1.iter().filter(|it| self.period.place_of(it).is_lt())
+                {
+                    let balance = opening.balance.checked_add(line.change());
+                    opening.balance = balance.ok_or_else(|| too_large(TotalTooLarge))?;
+                }
+                next = Some(Start::After(version.state.version));
             }
-            page.next_cursor = (number < newest).then(|| format!("{}.0", number + 1));
-            if is_base && journal.time_ms < self.period.to_ms {
-                page.opening = Balances::of(&version.state);
+        }
+        Ok(())
+    }
+
+    /// Reads the entries from `cursor` on. The opening balances are those by booking date.
+    fn page(
+        &self,
+        history: &mut StateHistory<'_>,
+        cursor: Option<Cursor>,
+        newest: NewestVersion,
+    ) -> Result<EntryPage, ApiError> {
+        let from_ms = self.period.from_ms;
+        let to_ms = self.period.to_ms.max(self.backdating.within_until_ms);
+        let start = cursor.map_or(Start::Time(from_ms), |it| Start::After(it.version - 1));
+        let skipped = cursor.map_or(0, |it| it.skipped.min(PAGE_MAX));
+        // One posting more shows whether there is a next page.
+        let mut postings = skipped + self.limit + 1;
+        if to_ms > self.period.to_ms {
+            // Most later ones do not count, and each call reads its stride anew.
+            postings = postings.max(VERSION_STRIDE as usize);
+        }
+        let versions = history.page(start, to_ms, postings)?;
+        if cursor.is_some_and(|it| versions.iter().all(|v| v.version.state.version != it.version)) {
+            return Err(unknown_cursor());
+        }
+        let opening = match versions.first() {
+            Some(base) if start.is_after(&base.version) => Balances::of(&base.version.state),
+            Some(first) => lines_of(first)?.0,
+            None => newest.balances,
+        };
+        let mut page = EntryPage { opening, ..EntryPage::default() };
+        let mut labeller = Labeller::default();
+        let at = |version, skipped| Some(Cursor { version, skipped, carry: None });
+        for stored in &versions {
+            let (number, time_ms) = (stored.version.state.version, stored.version.journal.time_ms);
+            let is_base = start.is_after(&stored.version);
+            if time_ms >= to_ms && !is_base {
+                return Ok(EntryPage { next: None, ..page });
+            }
+            page.next = at(number + 1, 0).filter(|_| number < newest.number);
+            if is_base && time_ms < to_ms {
                 continue;
             }
-            if !(self.period.from_ms..self.period.to_ms).contains(&journal.time_ms) {
+            if !(from_ms..to_ms).contains(&time_ms) {
                 return Err(unknown_cursor());
             }
-            let damaged = |_| HistoryError::NoSuchVersion { height: journal.height };
-            for (index, line) in
-                journal.lines(&version.state).map_err(damaged)?.1.into_iter().enumerate()
-            {
+            for (index, line) in lines_of(stored)?.1.into_iter().enumerate() {
                 if self.is_statement && line.side == Side::Debit && !is_booked(&line.posting) {
                     continue;
                 }
-                if Some((number, index)) < self.cursor {
+                if Some((number, index)) < cursor.map(|it| (it.version, it.skipped)) {
                     page.opening = line.after.unwrap_or_default();
+                } else if self.period.place_of(&line).is_ne() {
+                    self.check_carried(&line)?;
                 } else if page.entries.len() == self.limit {
-                    return Ok(EntryPage {
-                        next_cursor: Some(format!("{number}.{index}")),
-                        ..page
-                    });
+                    return Ok(EntryPage { next: at(number, index), ..page });
                 } else {
                     let entry = JournalEntry::new(line, &self.unit, &self.period.zone);
-                    page.entries.push(labeller.label(entry, &labels));
+                    page.entries.push(labeller.label(entry, &stored.labels));
                 }
             }
         }
         Ok(page)
+    }
+
+    /// Fails if a line belongs in the opening balance, but was booked after the first page.
+    fn check_carried(&self, line: &JournalLine) -> Result<(), ApiError> {
+        let carry = self.cursor.and_then(|it| it.carry);
+        let is_new = carry.is_some_and(|it| line.height > it.backdated_height);
+        if is_new && self.period.place_of(line).is_lt() {
+            let message = "An entry was dated before the period since the first page. Start again.";
+            return Err(ApiError::bad_request(message, "cursor"));
+        }
+        Ok(())
     }
 }
 
@@ -213,9 +399,11 @@ pub(super) async fn journal(
     let period = parse_period([&None; 3], &unit)?;
     let cursor = parse_cursor(&api, query.cursor.as_deref())?;
     let limit = page_limit(query.limit);
-    let selection = Selection { wallet, unit, period, cursor, limit, is_statement: false };
-    let (_, page) = selection.read(api, caller).await?;
-    Ok(Json(JournalPage { entries: page.entries, next_cursor: page.next_cursor }))
+    let backdating = Backdating::default();
+    let selection =
+        Selection { wallet, unit, period, backdating, cursor, limit, is_statement: false };
+    let (_, page) = selection.read(api.clone(), caller).await?;
+    Ok(Json(JournalPage { entries: page.entries, next_cursor: page.next.map(|it| it.text(&api)) }))
 }
 
 /// The format of a statement.
@@ -234,6 +422,7 @@ pub(super) struct StatementQuery {
     from: Option<String>,
     to: Option<String>,
     time_zone: Option<String>,
+    by: Option<DateBasis>,
     #[serde(default)]
     format: StatementFormat,
     cursor: Option<String>,
@@ -253,8 +442,10 @@ pub(super) struct StatementQuery {
         ("to" = Option<String>, Query, format = Date, example = "2026-03-31", description = "The last date; by default none."),
         ("time_zone" = Option<String>, Query, example = "Asia/Tokyo",
             description = "The IANA time zone; by default that of the token's books, or else UTC."),
+        ("by" = inline(Option<DateBasis>), Query,
+            description = "The date by which entries are selected; by default the value date, if the days are those of the token's books."),
         ("format" = inline(Option<StatementFormat>), Query, description = "The format; by default JSON."),
-        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+(@(0|[1-9][0-9]*))?$",
+        ("cursor" = Option<String>, Query, pattern = "^[0-9]+[.][0-9]+(([.][0-9]+){4})?(@(0|[1-9][0-9]*))?$",
             description = "The previous page's `next_cursor`."),
         ("limit" = Option<u64>, Query, minimum = 1, description = "The page size: by default and at most 1,000, or 10,000 in CSV.")),
     responses(
@@ -269,19 +460,36 @@ pub(super) async fn statement(
     caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
     let period = parse_period([&query.from, &query.to, &query.time_zone], &unit)?;
+    let period = period.dated_by(query.by, &unit).map_err(bad_period)?;
     let is_csv = query.format == StatementFormat::Csv;
     let limit_max = if is_csv { CSV_ENTRIES_MAX } else { PAGE_MAX };
     let cursor = parse_cursor(&api, query.cursor.as_deref())?;
     let limit = query.limit.unwrap_or(limit_max).clamp(1, limit_max);
     // The tip is read first, so that the entries include all up to it.
     let is_over = api.reader.tip().time_ms >= period.to_ms;
-    let selection = Selection { wallet, unit, period, cursor, limit, is_statement: true };
+    let (backdating, is_complete) = match period.by {
+        DateBasis::BookingDate => (Backdating::default(), is_over),
+        DateBasis::ValueDate => {
+            Backdating::of(&api, &unit, &period).await.map(|it| (it, it.is_closed))?
+        }
+    };
+    let selection =
+        Selection { wallet, unit, period, backdating, cursor, limit, is_statement: true };
     let (Selection { unit, period, .. }, page) = selection.read(api.clone(), caller).await?;
     let mut statement = Statement::new(wallet, &unit, &period, page.opening);
     page.entries.into_iter().try_for_each(|entry| statement.push(entry)).map_err(too_large)?;
     super::payee_name::name_counterparties(&api, &mut statement.entries).await?;
-    statement.is_final = is_over && page.next_cursor.is_none();
-    statement.next_cursor = page.next_cursor;
+    statement.is_final = is_complete && page.next.is_none();
+    let carry = (period.by == DateBasis::ValueDate).then_some(Carry {
+        backdated_height: cursor
+            .and_then(|it| it.carry)
+            .map_or(backdating.height, |it| it.backdated_height),
+        balances: Balances {
+            balance: statement.closing_available,
+            reserved: statement.closing_reserved,
+        },
+    });
+    statement.next_cursor = page.next.map(|it| Cursor { carry, ..it }.text(&api));
     Ok(match is_csv {
         true => {
             ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], statement.to_csv(&period.zone))

@@ -133,7 +133,7 @@ impl<'a> BankStatement<'a> {
         let to_ms = as_of_ms.min(statement.to_ms.saturating_sub(1)).max(statement.from_ms);
         let from_ms = match statement.from {
             Some(_) => statement.from_ms,
-            None => firsts.map(|first| first.time_ms).min().unwrap_or(to_ms),
+            None => firsts.map(|first| first.time_ms).fold(to_ms, u64::min),
         };
         Ok(Self { entries, from: zoned(from_ms, &zone)?, to: zoned(to_ms, &zone)?, zone })
     }

@@ -9,7 +9,7 @@ use crate::reconciliation::ledger_error;
 use crate::request::Item;
 use crate::saga::{Saga, Step};
 use jiff::Timestamp;
-use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::pain::{self, Status, TransferStatus};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::statement::{Holder, OffLedger, PaidTransfer};
@@ -169,10 +169,9 @@ impl Bank {
             decimals: self.decimals,
             books_zone: self.ledger.books_zone().map_err(ledger_error)?,
         };
-        let mut statement = Statement::new(wallet, &unit, &period, proven.opening);
-        for line in proven.lines {
-            statement.push(JournalEntry::new(line, &unit, &period.zone)).map_err(unwritable)?;
-        }
+        // By booking date: a company imports each day once, and would miss a back-dated entry.
+        let statement = Statement::of_lines(wallet, &unit, &period, proven.opening, proven.lines);
+        let mut statement = statement.map_err(unwritable)?;
         let known = self.annotate(&mut statement, name, company, mapping)?;
         let camt = |report| {
             with_header(|header| camt::write(report, header, &statement, &known, at.time_ms))

@@ -315,12 +315,15 @@ class Queries(ABC):
         from_: date | None = None,
         to: date | None = None,
         time_zone: str | None = None,
+        by: t.DateBasis | None = None,
     ) -> t.Statement:
         """Returns a wallet's whole statement. Both dates are included.
 
-        The default time zone is that of the token's books, or else UTC.
+        The default time zone is that of the token's books, or else UTC. In the books' zone, entries
+        are selected by their value dates, unless `by` is `"booking_date"`.
         """
         query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
+        query["by"] = by
         pages, count = [], 0
         for page in self._pages(
             t.Statement, f"/v1/wallets/{checked('WalletId', wallet)}/statement", query
@@ -347,9 +350,11 @@ class Queries(ABC):
         from_: date | None = None,
         to: date | None = None,
         time_zone: str | None = None,
+        by: t.DateBasis | None = None,
     ) -> str:
         """Returns the same statement as CSV, with decimal amounts and a byte order mark."""
         query = {"token": self.token(token).id, "from": from_, "to": to, "time_zone": time_zone}
+        query["by"] = by
         path = f"/v1/wallets/{checked('WalletId', wallet)}/statement"
         rows: list[list[str]] = []
         cursor = None

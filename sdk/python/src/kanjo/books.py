@@ -6,18 +6,25 @@ from .errors import InvalidArgumentError
 from .ids import digest
 
 
-def trial_balance_digest(report: t.TrialBalance) -> t.Hash:
-    """Returns the digest with which a close commits to the lines of a dated trial balance."""
+def _closing_lines(report: t.TrialBalance) -> tuple[t.ClosingLine, ...]:
+    """Returns the sums by account and category that are not zero, in the order of a close."""
     sums: dict[tuple[str, str], tuple[int, int]] = {}
     for line in report.lines:
         if line.debit or line.credit:
             debit, credit = sums.get(key := (line.account, line.category or ""), (0, 0))
             sums[key] = debit + line.debit, credit + line.credit
+    return tuple(
+        t.ClosingLine(account=account, category=category, debit=debit, credit=credit)
+        for (account, category), (debit, credit) in sorted(sums.items())
+    )
+
+
+def trial_balance_digest(report: t.TrialBalance) -> t.Hash:
+    """Returns the digest with which a close commits to the lines of a dated trial balance."""
+    lines = _closing_lines(report)
     parts = [to_bytes(report.token, "u32"), to_bytes(report.date, "Date")]
-    parts.append(to_bytes(len(sums), "u32"))
-    for names, amounts in sorted(sums.items()):
-        parts += [to_bytes(it, "string") for it in names]
-        parts += [to_bytes(it, "Amount") for it in amounts]
+    parts.append(to_bytes(len(lines), "u32"))
+    parts += [to_bytes(line, "ClosingLine") for line in lines]
     return digest("kanjo/trial/1", *parts).hex()
 
 
@@ -35,6 +42,7 @@ def closing_action(report: t.TrialBalance) -> t.AdminActionClosePeriod:
         through=report.date,
         height=report.height,
         trial_balance=trial_balance_digest(report),
+        lines=_closing_lines(report),
     )
 
 

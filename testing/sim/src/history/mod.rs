@@ -236,6 +236,7 @@ impl World {
                 prune_after_ms: self.prune_after_ms,
                 backed_up_to: backup.filter(|_| number == 0),
             },
+            needed_from_ms: None,
             free_bytes: 1 << 30,
             file_bytes: FILE_BYTES,
             has_unopened_logs: false,

@@ -24,6 +24,7 @@ function Check({ close, isNewest }: { close: Close; isNewest: boolean }) {
   const { query, isRight } = useClosingCheck(isAsked ? close : null);
   if (isRight !== undefined)
     return <Badge color={isRight ? "green" : "red"}>{t(isRight ? "closing.matches" : "closing.differs")}</Badge>;
+  if (query.data?.is_from_close) return <Badge color="gray">{t("closing.recorded")}</Badge>;
   if (query.error) return <small className="bad">{errorText(query.error)}</small>;
   return (
     <Button variant="default" size="compact-sm" loading={isAsked} aria-busy={isAsked} onClick={() => setAsked(true)}>

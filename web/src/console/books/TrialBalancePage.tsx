@@ -24,7 +24,10 @@ function TrialBalance({ token, date, hasBooks }: { token: ledger.TokenId; date?:
     <Loaded query={query}>
       {(report) => (
         <>
-          {report.closed_with && <Verdict isRight={trialBalanceDigest(report) === report.closed_with} isClosed />}
+          {report.is_from_close && <Alert title={t("closing.recorded")}>{t("closing.recordedText")}</Alert>}
+          {report.closed_with && !report.is_from_close && (
+            <Verdict isRight={trialBalanceDigest(report) === report.closed_with} isClosed />
+          )}
           {date && !report.is_over && <Alert color="yellow" title={t("trial.notOver")} />}
           <Report report={report} />
         </>

@@ -13,7 +13,7 @@ import { Report } from "./Report";
 
 export type Close = Pick<ledger.CloseRecord, "token" | "through" | "trial_balance">;
 
-/** `isRight` is undefined until the node has answered. */
+/** `isRight` is undefined until the node has answered, and if it can only repeat the close. */
 export function useClosingCheck(close: Close | null) {
   const query = useLedger(
     ["closing", close?.token, close?.through],
@@ -21,7 +21,8 @@ export function useClosingCheck(close: Close | null) {
     { enabled: !!close },
   );
   const { data, error } = query;
-  const digest = close && data && !error && trialBalanceDigest({ ...close, date: close.through, lines: data.lines });
+  const isSummed = close && data && !error && !data.is_from_close;
+  const digest = isSummed && trialBalanceDigest({ ...close, date: close.through, lines: data.lines });
   return { query, isRight: digest ? digest === close.trial_balance : undefined };
 }
 

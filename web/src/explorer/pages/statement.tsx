@@ -165,7 +165,9 @@ function ExportButton({ state: { wallet, token }, period }: { state: Row<"wallet
   const save = useMutation({
     async mutationFn() {
       const { symbol } = await kanjo.token(token);
-      download(`${wallet}-${symbol}.csv`, "text/csv", await kanjo.statementCsv(wallet, { token, ...period, timeZone }));
+      // By booking date, like the proven statement on the page.
+      const csv = await kanjo.statementCsv(wallet, { token, ...period, timeZone, by: "booking_date" });
+      download(`${wallet}-${symbol}.csv`, "text/csv", csv);
     },
     onSuccess: () => notifications.show({ color: "yellow", message: t("statement.unproven"), withCloseButton: false }),
     onError: (error) => notifications.show({ color: "red", message: errorText(error), withCloseButton: false }),

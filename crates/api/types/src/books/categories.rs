@@ -2,7 +2,8 @@
 //! its label or its owner's.
 //!
 //! Most rows have not changed since, and are resolved from the current rows. The others are
-//! looked up in their history afterwards.
+//! looked up in their history afterwards. A classification repeats the one before it, so that no
+//! block from before the point is needed.
 
 use crate::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_types::label::LabelSubject;
@@ -17,6 +18,8 @@ use std::sync::Arc;
 const LABELS_MAX: usize = 10_000;
 /// The category of the labels beyond [`LABELS_MAX`].
 const OTHER_LABELS: &str = "(other)";
+/// The category of an optional label whose version is pruned.
+const UNKNOWN_LABEL: &str = "(unknown)";
 
 /// Where a wallet is in the trial balance.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +56,8 @@ pub struct Categories {
     /// The first block whose labels do not count. They cannot be back-dated. With 0, they are not
     /// looked at.
     labels_before: u64,
+    /// Whether labels only subdivide a category of the books, which is right without them.
+    pub(super) are_labels_optional: bool,
     chart: BTreeSet<Arc<str>>,
     labels: BTreeSet<Arc<str>>,
 }
@@ -69,7 +74,15 @@ impl Categories {
     /// Begins the lookups for one token, as of a height and optionally a date.
     #[must_use]
     pub fn new(token: TokenId, height: u64, date: Option<Date>, labels_before: u64) -> Self {
-        Self { token, height, date, labels_before, chart: BTreeSet::new(), labels: BTreeSet::new() }
+        Self {
+            token,
+            height,
+            date,
+            labels_before,
+            are_labels_optional: false,
+            chart: BTreeSet::new(),
+            labels: BTreeSet::new(),
+        }
     }
 
     fn counts(&self, record: &Record, height: u64) -> bool {
@@ -77,6 +90,15 @@ impl Categories {
             return height <= self.height && self.date.is_none_or(|date| it.since <= date);
         }
         height < self.labels_before
+    }
+
+    /// Returns the category that a classification has replaced, if that one counts.
+    fn replaced_in<'v>(&self, version: &'v LinkedVersion) -> Option<&'v str> {
+        let Record::Classification(it) = &version.view.record else { return None };
+        let replaced = it.replaced.as_ref()?;
+        let counts = version.previous?.at.height <= self.height
+            && self.date.is_none_or(|date| replaced.since <= date);
+        counts.then_some(&replaced.category)
     }
 
     fn category_in(&mut self, record: &Record) -> Option<Category> {
@@ -135,8 +157,20 @@ impl Categories {
     ) -> Result<Category, E> {
         for newest in lookup.earlier {
             let counts = |it: &LinkedVersion| self.counts(&it.view.record, it.view.height);
-            let found = walk_back(newest, &mut read, counts)?;
-            if let Some(category) = found.and_then(|it| self.category_in(&it.view.record)) {
+            let is_wanted = |it: &LinkedVersion| counts(it) || self.replaced_in(it).is_some();
+            let found = match walk_back(newest, &mut read, is_wanted) {
+                Err(_) if newest.table == Table::Labels && self.are_labels_optional => {
+                    let label = Some(intern(&mut self.labels, UNKNOWN_LABEL));
+                    return Ok(Category { classified: None, label });
+                }
+                found => found?,
+            };
+            let Some(found) = found else { continue };
+            if let Some(replaced) = self.replaced_in(&found).filter(|_| !counts(&found)) {
+                let classified = Some(intern(&mut self.chart, replaced));
+                return Ok(Category { classified, label: None });
+            }
+            if let Some(category) = self.category_in(&found.view.record) {
                 return Ok(category);
             }
         }

@@ -97,8 +97,11 @@ impl TrialSums {
     /// Begins a trial balance. A token without books has no `default_category`.
     #[must_use]
     pub fn new(token: TokenId, cutoff: Cutoff, default_category: Option<String>) -> Self {
+        let mut categories =
+            Categories::new(token, cutoff.height, cutoff.date, cutoff.first_undone);
+        categories.are_labels_optional = default_category.is_some();
         Self {
-            categories: Categories::new(token, cutoff.height, cutoff.date, cutoff.first_undone),
+            categories,
             default_category,
             newest_height: cutoff.height,
             cutoff,

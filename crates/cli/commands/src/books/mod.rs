@@ -5,7 +5,7 @@ pub mod interest;
 pub mod trial_balance;
 
 use clap::{Args, Subcommand, ValueEnum};
-use kanjo_api::books::{BooksView, TrialBalance, TrialBalanceQuery, digest_of};
+use kanjo_api::books::{BooksView, TrialBalance, TrialBalanceQuery, closing_balances};
 use kanjo_api::{TokenRef, TokenView};
 use kanjo_cli_kit::approvals::{ProposalArgs, earlier_action, order};
 use kanjo_cli_kit::context::{Context, Session};
@@ -44,7 +44,7 @@ pub enum BookkeepingCommand {
     #[command(after_help = "Example:\n  \
         kanjo books classify loan-7 --category assets:loans --token JPY --since 2026-03-01")]
     Classify(ClassifyArgs),
-    /// Close the books through a date, for good, and commit to their trial balance.
+    /// Close the books through a date, for good, and record their trial balance.
     #[command(after_help = "Example:\n  kanjo books close --token JPY --through 2026-03-31")]
     Close(CloseArgs),
 }
@@ -294,7 +294,8 @@ fn closing_balance(
     let number = TokenRef::Number(token);
     let query = TrialBalanceQuery { token: number, date: Some(date), ..Default::default() };
     let trial = session.client.trial_balance(&query)?;
-    let digest = digest_of(&trial.lines, token, date).filter(|it| Some(*it) == trial.digest);
+    let digest = closing_balances(&trial.lines).map(|it| it.digest(token, date));
+    let digest = digest.filter(|it| Some(*it) == trial.digest);
     Ok((trial, digest.ok_or_else(|| untrusted("the trial balance does not have its digest"))?))
 }
 
@@ -346,6 +347,7 @@ fn close(ctx: &Context, session: &Session, args: &CloseArgs) -> CliResult {
         through,
         height,
         trial_balance: digest,
+        lines: closing_balances(&trial.lines).unwrap_or_default().lines(),
     };
     // A retry must repeat the height of the first attempt.
     let action = match earlier_action(ctx, session, &at(trial.height), &args.order)? {

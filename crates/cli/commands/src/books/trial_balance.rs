@@ -158,7 +158,11 @@ pub fn trial_balance(ctx: &Context, args: &TrialBalanceArgs) -> CliResult {
             print(&trial, token.decimals);
             if let Some(digest) = trial.digest {
                 let is_closed = trial.closed_with == Some(digest);
-                let status = if is_closed { ", to which the close commits" } else { "" };
+                let status = match is_closed {
+                    _ if trial.is_from_close => ", as the close recorded it; its blocks are pruned",
+                    true => ", to which the close commits",
+                    false => "",
+                };
                 say!("{}", dim(&format!("digest {digest}{status}")));
             }
         })?;

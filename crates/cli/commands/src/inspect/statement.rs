@@ -6,7 +6,8 @@
 use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
-use kanjo_api::journal::{JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::TokenRef;
+use kanjo_api::journal::{DateBasis, END_OF_TIME_MS, JournalEntry, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::{WriteError, zengin};
@@ -19,10 +20,15 @@ use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::say;
 use kanjo_proof::light_client::VerifiedHeader;
 use kanjo_proof::{Fact, Proof, ProofFile, Subject, VerifiedStatement};
+use kanjo_types::books::BooksRecord;
 use kanjo_types::journal::Side;
 use kanjo_types::record::{self, Record, RowKey};
-use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
+use kanjo_types::{Amount, Date, SignedAmount, TokenId, WalletId};
+use std::ops::Range;
 use std::path::PathBuf;
+
+const PRUNED_HINT: &str = "a proof needs the wallet's last entry before the period: use a node with \
+    the full history, or the unverified GET /v1/wallets/{id}/statement";
 
 /// Options of `kanjo statement`.
 #[derive(Debug, Args)]
@@ -48,6 +54,10 @@ pub struct StatementArgs {
     /// The IANA time zone of the dates. Default: that of the token's books, or else UTC.
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
+    /// The date by which entries are selected. Default: the value date, if the days are those of
+    /// the token's books.
+    #[arg(long, value_name = "DATE_KIND", value_enum)]
+    by: Option<DateBasisArg>,
     /// Print CSV for a spreadsheet instead of a table.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
@@ -63,6 +73,14 @@ pub struct StatementArgs {
     /// Also write the statement's proof to FILE, for 'kanjo proof check'.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum DateBasisArg {
+    /// The day on which an entry was recorded. A statement of past days never changes.
+    BookingDate,
+    /// The day for which it counts. The statements add up to the trial balance.
+    ValueDate,
 }
 
 /// The formats of bank statements.
@@ -93,10 +111,10 @@ impl ProvenPage {
         session: &Session,
         wallet: WalletId,
         token: TokenId,
-        period: &Period,
+        range_ms: &Range<u64>,
         after: Option<u64>,
     ) -> CliResult<Self> {
-        let Period { from_ms, to_ms, .. } = *period;
+        let Range { start: from_ms, end: to_ms } = *range_ms;
         let text = session.client.statement_proof(wallet, token, from_ms..to_ms, after)?;
         let file = ProofFile::from_json(&text).map_err(untrusted)?;
         let subject = Subject::StatementPage { wallet, token, from_ms, to_ms, after };
@@ -123,6 +141,35 @@ impl ProvenPage {
     }
 }
 
+/// Returns the time from which no block has an entry that counts for `period`. An entry can be
+/// dated into it until it is closed, but only accountants may read when that was.
+fn booked_until_ms(session: &Session, token: TokenId, period: &Period) -> u64 {
+    let closed_ms = || {
+        let closes = session.client.books(&TokenRef::Number(token)).ok()?.closes;
+        let last = Date::try_from(period.to?).ok()?;
+        let through = closes.iter().map(|it| it.through).filter(|it| *it >= last).min()?;
+        match session.proven.record(record::Table::Closes, RowKey::close(token, through)) {
+            Ok(Some(Record::Close(close))) => Some(close.time_ms + 1),
+            _ => None,
+        }
+    };
+    match period.by {
+        DateBasis::BookingDate => period.to_ms,
+        DateBasis::ValueDate => closed_ms().unwrap_or(END_OF_TIME_MS),
+    }
+}
+
+/// Returns whether no entry can be added to the statement that `whole` proves.
+fn is_final(whole: &ProvenPage, period: &Period, books: Option<&BooksRecord>) -> bool {
+    let Some(books) = books.filter(|_| period.by == DateBasis::ValueDate) else {
+        return whole.statement.is_final;
+    };
+    let is_closed = period.to.is_some_and(|to| books.closed_through.map(Date::civil) >= Some(to));
+    // The node chooses the block of a proof, which must not be from before the last entry.
+    let is_recent = whole.at.height >= books.backdated_height && whole.at.time_ms >= period.to_ms;
+    is_closed && (whole.statement.is_final || is_recent)
+}
+
 /// Runs `kanjo statement`.
 pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     if args.zengin_account.is_some() && args.format != Some(BankFormat::Zengin) {
@@ -132,15 +179,29 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     let wallet = lookup::wallet(&session, &args.wallet)?;
     let token = session.token(&args.token)?;
     let symbol = args.currency.clone().unwrap_or(token.symbol);
-    let books_zone = match session.proven.record(record::Table::Books, RowKey::token(token.id))? {
-        Some(Record::Books(books)) => Some(books.zone()),
+    let books = match session.proven.record(record::Table::Books, RowKey::token(token.id))? {
+        Some(Record::Books(books)) => Some(*books),
         _ => None,
     };
+    let books_zone = books.as_ref().map(BooksRecord::zone);
     let unit = TokenUnit { id: token.id, symbol, decimals: token.decimals, books_zone };
     let [from, to, zone] = [&args.from, &args.to, &args.time_zone].map(Option::as_deref);
-    let period = Period::of_token(from, to, zone, &unit).map_err(CliError::usage)?;
-    let fetch = |after| ProvenPage::fetch(&session, wallet, unit.id, &period, after);
-    let mut whole = fetch(None)?;
+    let by = args.by.map(|by| match by {
+        DateBasisArg::BookingDate => DateBasis::BookingDate,
+        DateBasisArg::ValueDate => DateBasis::ValueDate,
+    });
+    let period = Period::of_token(from, to, zone, &unit).and_then(|it| it.dated_by(by, &unit));
+    let period = period.map_err(CliError::usage)?;
+    let range_ms = period.from_ms..booked_until_ms(&session, unit.id, &period);
+    let fetch = |after| {
+        let mut page = ProvenPage::fetch(&session, wallet, unit.id, &range_ms, after)?;
+        page.statement.lines.retain(|line| period.place_of(line).is_le());
+        CliResult::Ok(page)
+    };
+    let mut whole = fetch(None).map_err(|error| match error.code == "dropped" {
+        true => error.hint(PRUNED_HINT),
+        false => error,
+    })?;
     while let Some(after) = whole.statement.next {
         whole = whole.append(fetch(Some(after))?, args.proof.is_some());
     }
@@ -149,12 +210,11 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         let text = whole.file.to_json().map_err(too_long)?;
         std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
     }
-    let mut statement = Statement::new(wallet, &unit, &period, whole.statement.opening);
-    statement.is_final = whole.statement.is_final;
-    for line in whole.statement.lines {
-        let pushed = statement.push(JournalEntry::new(line, &unit, &period.zone));
-        pushed.map_err(|error| CliError::new("total_too_large", error))?;
-    }
+    let is_final = is_final(&whole, &period, books.as_ref());
+    let VerifiedStatement { opening, lines, .. } = *whole.statement;
+    let mut statement = Statement::of_lines(wallet, &unit, &period, opening, lines)
+        .map_err(|error| CliError::new("total_too_large", error))?;
+    statement.is_final = is_final;
     let height = whole.at.height;
     let time = utc(whole.at.time_ms);
     let coverage = match statement.is_final {
@@ -252,7 +312,8 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
     say!("{}", bold(&format!("Statement of {} in {symbol}", session.wallet_label(*wallet))));
     let from = from.as_deref().unwrap_or("the start");
     let to = to.as_deref().unwrap_or("now");
-    say!("{}", dim(&format!("From {from} to {to}, {time_zone}")));
+    let by = if statement.by == DateBasis::ValueDate { ", by value date" } else { "" };
+    say!("{}", dim(&format!("From {from} to {to}, {time_zone}{by}")));
     let left = |title| (title, Align::Left);
     let right = |title| (title, Align::Right);
     let mut table = Table::new(&[

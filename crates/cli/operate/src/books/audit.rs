@@ -55,10 +55,13 @@ impl Changes {
         sum.checked_add(change).map(|new| *sum = new)
     }
 
-    /// Returns the debit and the credit balance at the end of `date`, of which one is zero.
-    fn balance(&self, date: Date) -> Option<(Amount, Amount)> {
-        let mut changes = self.0.range(..=date).map(|(_, change)| *change);
-        let sum = changes.try_fold(SignedAmount::default(), SignedAmount::checked_add)?;
+    /// Returns the debit and the credit balance at the end of the closed `date`, of which one is
+    /// zero. Merges the changes up to it, so that no later close adds them up again.
+    fn close(&mut self, date: Date) -> Option<(Amount, Amount)> {
+        let mut closed = self.0.extract_if(..=date, |_, _| true).map(|(_, change)| change);
+        let sum = closed.try_fold(SignedAmount::default(), SignedAmount::checked_add)?;
+        drop(closed);
+        self.0.insert(date, sum);
         Some((Amount(sum.loss()), Amount(sum.gain())))
     }
 }
@@ -175,20 +178,21 @@ impl BooksAudit {
 
     fn check_close(&mut self, transaction: TransactionId, close: &CloseRecord) -> Option<()> {
         let (through, mut balances) = (close.through, ClosingBalances::default());
-        for (id, wallet) in &self.wallets {
+        for (id, wallet) in &mut self.wallets {
             let own = wallet.categories.iter().rfind(|(since, _)| *since <= through);
             let category = own.map(|(_, it)| it).or(self.default_category.as_ref())?;
             let accounts = [
-                (Account::Balance(*id), &wallet.balance),
-                (Account::Reserved(*id), &wallet.reserved),
+                (Account::Balance(*id), &mut wallet.balance),
+                (Account::Reserved(*id), &mut wallet.reserved),
             ];
             for (account, changes) in accounts {
-                balances.add((account.name(), category), changes.balance(through)?)?;
+                balances.add((account.name(), category), changes.close(through)?)?;
             }
         }
-        let nettings = self.nettings.iter().map(|(id, changes)| (Account::Netting(*id), changes));
-        for (account, changes) in nettings.chain([(Account::Issuance, &self.issuance)]) {
-            balances.add((account.name(), ""), changes.balance(through)?)?;
+        let nettings =
+            self.nettings.iter_mut().map(|(id, changes)| (Account::Netting(*id), changes));
+        for (account, changes) in nettings.chain([(Account::Issuance, &mut self.issuance)]) {
+            balances.add((account.name(), ""), changes.close(through)?)?;
         }
         let (signed, computed) = (close.trial_balance, balances.digest(self.token, through));
         self.report.closes.push(through);

@@ -58,6 +58,8 @@ pub struct Round {
     pub snapshot_height: u64,
     /// This member's settings.
     pub retention: Retention,
+    /// The time from which the books of tokens need the blocks, whatever their age.
+    pub needed_from_ms: Option<u64>,
     /// The free space on its disk.
     pub free_bytes: u64,
     /// The size at which a range file is closed.
@@ -262,8 +264,11 @@ impl Keeper {
         self.expired.retain(|age, _| ages.contains(&Some(*age)));
         for age in ages.iter().flatten() {
             let known = self.expired.get(age).copied().unwrap_or(0);
-            self.expired
-                .insert(*age, self.first_younger(known, round.time_ms.saturating_sub(*age)));
+            let expired = self.first_younger(known, round.time_ms.saturating_sub(*age));
+            // The last block before that time shows that no later one is missing.
+            let needed =
+                round.needed_from_ms.map(|it| self.first_younger(known, it).saturating_sub(1));
+            self.expired.insert(*age, expired.min(needed.unwrap_or(u64::MAX)).max(known));
         }
         let from =
             |age: &Option<u64>| age.and_then(|it| self.expired.get(&it).copied()).unwrap_or(0);

@@ -8,7 +8,7 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::books::{
     BooksRecord, CATEGORIES_MAX, CATEGORY_SEPARATOR, CategoryRecord, ClassificationRecord,
-    CloseRecord, ImportedDays, ImportedEntry, lineage,
+    CloseRecord, ClosingLine, ImportedDays, ImportedEntry, ReplacedCategory, lineage,
 };
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Side};
@@ -85,7 +85,10 @@ pub(crate) fn classify(
     let normal_side = find_category(tx, token, category)?.normal_side;
     tx.use_date(token, since)?;
     let (category, links) = (category.to_owned(), Links::default());
-    tx.put(ClassificationRecord { wallet, token, links, category, normal_side, since });
+    let committed = tx.committed().get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
+    let replaced =
+        committed.map(|it| ReplacedCategory { category: it.category.clone(), since: it.since });
+    tx.put(ClassificationRecord { wallet, token, links, category, normal_side, since, replaced });
     Ok(())
 }
 
@@ -162,8 +165,17 @@ pub(crate) fn close_period(
     token: TokenId,
     through: Date,
     trial_balance: Hash,
+    lines: &[ClosingLine],
 ) -> OperationResult {
     tx.put(BooksRecord { closed_through: Some(through), ..tx.books(token)?.clone() });
-    tx.put(CloseRecord { token, through, links: Links::default(), trial_balance, action });
+    tx.put(CloseRecord {
+        token,
+        through,
+        links: Links::default(),
+        trial_balance,
+        action,
+        time_ms: tx.time_ms(),
+        lines: lines.to_vec(),
+    });
     Ok(())
 }

@@ -7,6 +7,7 @@
 //! The one match here is exhaustive, so a new table must state its cost.
 
 use crate::state::indexes::is_open;
+use kanjo_types::money::AdminAction;
 use kanjo_types::quota::Resource;
 use kanjo_types::record::Record;
 use kanjo_types::record::auxiliary::{
@@ -105,7 +106,9 @@ impl Cost {
                     matches!(it.status, ActionStatus::Proposed | ActionStatus::Waiting(_));
                 let size = ITEM_BYTES + codec::length(&it.action);
                 let holdings = one(Holder::User(it.maker), Resource::Proposals, size, is_open);
-                Self { weight: 1 + ids / 8, holdings, ..plain }
+                let is_close = matches!(it.action, AdminAction::ClosePeriod { .. });
+                let weight = if is_close { by_size.weight } else { 1 + ids / 8 };
+                Self { weight, holdings, ..plain }
             }
             Record::Attribute(it) => {
                 let (custodian, is_live) = (Holder::User(it.custodian), it.erased_ms.is_none());
@@ -149,6 +152,7 @@ impl Cost {
                 let holdings = [Some(storage(it.namespace, bytes - 1)), None];
                 Self { holdings, ..by_size }
             }
+            Record::Close(_) => by_size,
             Record::EvmCode(it) => Self { weight: 1 + it.code.len() / 128, ..plain },
             Record::EvmReceipt(_)
             | Record::ZoneReceipt(_)
@@ -184,7 +188,6 @@ impl Cost {
             | Record::Category(_)
             | Record::Classification(_)
             | Record::Accrual(_)
-            | Record::Close(_)
             | Record::Interbank(_)
             | Record::BridgeTransfer(_) => plain,
         }

@@ -8,6 +8,7 @@
 //! - A standalone node deletes a block only once a snapshot holds the current rows that it wrote.
 //!   Users, wallets and balances are not complete in the state, so lookups and proofs need those.
 //! - No block is deleted that the node's continuous backup has yet to store.
+//! - A running node deletes no block that the books of a token still need.
 
 use crate::clock::NodeClock;
 use crate::config::{Config, RetentionPolicy};
@@ -134,7 +135,7 @@ pub fn archive(
     };
     let chain =
         StoredChain { genesis: &genesis, blocks: &blocks, index: &index, snapshots: &snapshots };
-    archiver.archive_once(&chain, now_ms, &|| false)
+    archiver.archive_once(&chain, now_ms, u64::MAX, &|| false)
 }
 
 /// Returns the start of the first segment that must stay. The local blocks before it are below
@@ -173,6 +174,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(600);
 /// A shorter retention time shortens the interval, down to this.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
+/// Returns the interval at which a running node applies a retention policy.
+pub fn poll_interval(policy: &RetentionPolicy) -> Duration {
+    Duration::from_millis(policy.older_than_ms).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL)
+}
+
 /// The stored data of a running or a stopped node.
 struct StoredChain<'a> {
     genesis: &'a Genesis,
@@ -193,13 +199,15 @@ pub struct Archiver {
 }
 
 impl Archiver {
-    /// Archives old blocks periodically until the node stops.
+    /// Archives old blocks periodically until the node stops. Before it deletes those before a
+    /// time, it asks `needed_from` for the first block that must stay nevertheless.
     pub fn run(
         self,
         genesis: &Genesis,
         store: &BlockStore,
         clock: &NodeClock,
         health: &HealthMonitor,
+        needed_from: impl Fn(u64) -> Result<u64, HistoryError>,
     ) {
         lower_priority();
         let chain = StoredChain {
@@ -215,7 +223,14 @@ impl Archiver {
         }
         while !health.stopping() {
             let watched = health.clone();
-            match self.archive_once(&chain, store.time_ms(clock), &move || watched.stopping()) {
+            let now_ms = store.time_ms(clock);
+            let limit = match self.policy.to {
+                Some(_) => Ok(u64::MAX),
+                None => needed_from(now_ms.saturating_sub(self.policy.older_than_ms)),
+            };
+            let archive =
+                |limit| self.archive_once(&chain, now_ms, limit, &move || watched.stopping());
+            match limit.map_err(ArchiveLedgerError::from).and_then(archive) {
                 Ok(done) if done.segments > 0 => {
                     let verb = if self.policy.to.is_some() { "archived" } else { "pruned" };
                     tracing::info!(done.segments, done.bytes, done.below, "old blocks {verb}");
@@ -223,10 +238,7 @@ impl Archiver {
                 Ok(_) | Err(ArchiveLedgerError::Snapshot(SnapshotError::Stopping)) => {}
                 Err(error) => tracing::warn!(%error, "old blocks could not be archived"),
             }
-            health.sleep(
-                Duration::from_millis(self.policy.older_than_ms)
-                    .clamp(POLL_INTERVAL_MIN, POLL_INTERVAL),
-            );
+            health.sleep(poll_interval(&self.policy));
         }
     }
 
@@ -234,9 +246,10 @@ impl Archiver {
         &self,
         chain: &StoredChain<'_>,
         now_ms: u64,
+        limit: u64,
         is_stopping: &(impl Fn() -> bool + Clone + Send + 'static),
     ) -> Result<ArchiveReport, ArchiveLedgerError> {
-        let mut limit = chain.index.indexed_height().unwrap_or(0);
+        let mut limit = chain.index.indexed_height().unwrap_or(0).min(limit);
         if let Some(backup) = self.backup.as_ref().filter(|_| self.policy.to.is_none()) {
             limit = limit.min(backup.stored_height());
         }

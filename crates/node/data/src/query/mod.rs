@@ -15,6 +15,7 @@ pub mod payment_list;
 pub mod payments;
 pub mod proofs;
 pub mod reader;
+pub mod retention;
 pub mod reversal_proof;
 pub mod rows;
 pub mod snapshot;

@@ -55,7 +55,8 @@ impl Cancellation {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn check(&self) -> Result<(), ScanError> {
+    /// Fails if the scan was cancelled.
+    pub fn check(&self) -> Result<(), ScanError> {
         if self.0.load(Ordering::Relaxed) { Err(ScanError::Cancelled) } else { Ok(()) }
     }
 }
@@ -104,6 +105,9 @@ pub struct StateHistory<'a> {
     /// The number and location of the newest version, which must be final.
     newest: u64,
     newest_at: Location,
+    /// The versions below this height are known to be before the start. A page leaves such a base
+    /// out, so that it needs no block from before its period.
+    pub first_height: u64,
     /// The reader of labels, if they are wanted.
     labels: Option<TransactionReader<'a>>,
     versions: VersionReader<'a>,
@@ -119,7 +123,15 @@ impl<'a> StateHistory<'a> {
         labels_for: Option<Viewer<'a>>,
     ) -> Self {
         let labels = labels_for.map(|viewer| TransactionReader::new(reader, viewer));
-        Self { reader, key, newest, newest_at, labels, versions: VersionReader::new(reader) }
+        Self {
+            reader,
+            key,
+            newest,
+            newest_at,
+            first_height: 0,
+            labels,
+            versions: VersionReader::new(reader),
+        }
     }
 
     /// Returns the base and the versions from `start` on, oldest first. The page ends with the
@@ -194,7 +206,7 @@ impl<'a> StateHistory<'a> {
             (number, (at, _)) = (top, found.ok_or(ScanError::NotIndexed(top))?);
         }
         let (mut versions, mut postings) = (VecDeque::new(), 0);
-        loop {
+        while at.height >= self.first_height {
             let found = self.read(at)?.filter(|(stored, _)| stored.number() == number);
             let (stored, previous_at) =
                 found.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
@@ -205,10 +217,11 @@ impl<'a> StateHistory<'a> {
                 postings -= versions.pop_back().as_ref().map_or(0, StoredVersion::size);
             }
             if is_done {
-                return Ok(versions);
+                break;
             }
             (number, at) = (number - 1, previous_at);
         }
+        Ok(versions)
     }
 
     /// Returns the version that was written at `at`, and the location of the previous one.

@@ -6,11 +6,13 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use kanjo_node_data::config::Config;
 use kanjo_node_data::health::HealthMonitor;
+use kanjo_node_data::persist::archive::poll_interval;
 use kanjo_node_data::persist::pacing::Pacing;
 use kanjo_node_data::persist::{data, reindex, repair};
 use kanjo_node_data::priority::lower_priority;
 use kanjo_node_data::query::lost_rows;
 use kanjo_node_data::query::reader::Reader;
+use kanjo_node_data::query::retention::needed_from_ms;
 use kanjo_replica::control::manager::ToManager;
 use kanjo_replica::history::{Census, History, Keeper, Peers, Retention, Round};
 use kanjo_replica::watchdog::peers;
@@ -86,12 +88,14 @@ impl Maintenance {
         lower_priority();
         let mut opened: BTreeSet<PathBuf> = BTreeSet::new();
         let mut logged_at: Option<Instant> = None;
+        let mut needed = None;
         while !self.health.stopping() {
             let present = repair::replaced_logs(&self.config.data);
             opened.retain(|dir| present.contains(dir));
             let mut unopened = &present - &opened;
-            let (started_at, before, round) =
+            let (started_at, before, mut round) =
                 (Instant::now(), self.history.census(), self.round(!unopened.is_empty()));
+            round.needed_from_ms = self.needed_from_ms(&round, &mut needed);
             while let Some(dir) = round.is_current.then(|| unopened.pop_first()).flatten() {
                 let logs = repair::open_replaced_logs(disk, &dir, self.reader.chain());
                 if !logs.is_some_and(|logs| self.history.add_replaced_logs(dir.clone(), logs)) {
@@ -134,6 +138,21 @@ impl Maintenance {
         }
     }
 
+    /// Returns the time from which the books need the blocks, if this member prunes. That takes a
+    /// scan, so `last` keeps the answer with its time.
+    fn needed_from_ms(
+        &self,
+        round: &Round,
+        last: &mut Option<(Instant, Option<u64>)>,
+    ) -> Option<u64> {
+        let policy = self.config.archiving.as_ref().filter(|policy| policy.to.is_none())?;
+        // A member that catches up can meet books that were opened long ago.
+        let interval = if round.is_current { poll_interval(policy) } else { LOG_INTERVAL };
+        last.take_if(|(at, _)| at.elapsed() >= interval);
+        let before_ms = round.time_ms.saturating_sub(policy.older_than_ms);
+        last.get_or_insert_with(|| (Instant::now(), needed_from_ms(&self.reader, before_ms))).1
+    }
+
     fn round(&self, has_unopened_logs: bool) -> Round {
         let Self { config, cluster, reader, .. } = self;
         let pruning = config.archiving.as_ref().filter(|policy| policy.to.is_none());
@@ -148,6 +167,7 @@ impl Maintenance {
                 prune_after_ms: pruning.map(|policy| policy.older_than_ms),
                 backed_up_to: config.backup.as_ref().map(|backup| backup.stored_height()),
             },
+            needed_from_ms: None,
             free_bytes: data::disk_free(&config.data).unwrap_or(0),
             file_bytes: config.segment_bytes.min(FILE_BYTES_MAX),
             has_unopened_logs,

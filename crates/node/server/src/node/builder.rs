@@ -25,6 +25,7 @@ use kanjo_node_data::query::lost_rows;
 use kanjo_node_data::query::memberships::MembershipProofCache;
 use kanjo_node_data::query::payee_names::PayeeNames;
 use kanjo_node_data::query::reader::Reader;
+use kanjo_node_data::query::retention::needed_from_height;
 use kanjo_node_data::query::reversal_proof::{HeaderSource, PendingHeaders};
 use kanjo_node_data::query::tables::TableQueryQueue;
 use kanjo_node_engine::cluster::ClusterState;
@@ -328,7 +329,10 @@ impl NodeBuilder {
             };
             let reader = self.reader.clone();
             let health = self.health.clone();
-            let work = move || archiver.run(&reader.genesis, &reader.store, &reader.clock, &health);
+            let work = move || {
+                let needed_from = |before_ms| needed_from_height(&reader, before_ms);
+                archiver.run(&reader.genesis, &reader.store, &reader.clock, &health, needed_from);
+            };
             self.threads.spawn(Group::Background, "archive", work)?;
         }
         Ok(WriteBehindQueues { index, flushes })

@@ -4,9 +4,9 @@ use crate::access::Bank;
 use crate::common::money::{self, EUR, assert_code, pay, read, reserve, send, submit_ok};
 use crate::common::*;
 use crate::events::poll;
-use kanjo_api::books::{AccrualPage, BooksView, TrialBalance};
+use kanjo_api::books::{Accrual, AccrualPage, BooksView, TrialBalance, closing_balances};
 use kanjo_api::events::{EventId, EventType};
-use kanjo_api::journal::JournalEntry;
+use kanjo_api::journal::{AccountKind, JournalEntry, Statement};
 use kanjo_auth::Scope;
 use kanjo_node::RetentionPolicy;
 use kanjo_node::persist::archive::archive;
@@ -16,9 +16,10 @@ use kanjo_types::money::{ActionRequest, AdminAction, Reason};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::transaction::{CreateToken, PayInterest};
 use kanjo_types::{
-    Amount, Date, Operation, PendingId, Policy, ResultCode, SignedTransaction, TransactionId,
+    Amount, Date, Operation, PendingId, Policy, ResultCode, SignedAmount, SignedTransaction,
+    TransactionId, WalletId,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -160,6 +161,69 @@ impl Books {
             &format!("rounding=down&day_count={day_count}"),
         );
         page.accruals.iter().map(|it| it.amount.0).collect()
+    }
+
+    fn close(&self, trial: &TrialBalance) -> ResultCode {
+        let action = AdminAction::ClosePeriod {
+            token: EUR,
+            through: trial.date.unwrap(),
+            height: trial.height,
+            trial_balance: trial.digest.unwrap(),
+            lines: closing_balances(&trial.lines).unwrap().lines(),
+        };
+        let reason = Reason { code: "MONTH_END".to_owned(), reference: String::new() };
+        let request =
+            Box::new(ActionRequest { action, reason, expires_ms: trial.time_ms + 60_000 });
+        send(&self.bank.admin, &self.sign(0, [Operation::Action { request, evidence: Vec::new() }]))
+            .0
+    }
+
+    fn statement_path(&self, wallet: usize, query: &str) -> String {
+        format!("/v1/wallets/{}/statement?token=EUR&{query}", self.bank.ledger.wallets[wallet])
+    }
+
+    /// Returns the last page of a statement whose first has one entry. The pages must join up.
+    fn statement(&self, wallet: usize, query: &str) -> Statement {
+        let path = self.statement_path(wallet, query);
+        let mut page: Statement = read(self.bank.node.address(), &format!("{path}&limit=1"));
+        let path = format!("{path}&limit=40");
+        while let Some(cursor) = &page.next_cursor {
+            let next: Statement =
+                read(self.bank.node.address(), &format!("{path}&cursor={cursor}"));
+            assert_eq!(next.opening_balance, page.closing_balance);
+            page = next;
+        }
+        page
+    }
+
+    /// Checks that the wallets' statements of some days add up to the trial balance of the last.
+    fn assert_statements_add_up(&self, from: &str, to: &str) {
+        let trial = self.trial(&format!("&date={to}"));
+        let net = |kinds: &[AccountKind]| -> i128 {
+            let lines = trial.lines.iter().filter(|it| kinds.contains(&it.account));
+            lines.map(|it| it.credit.0.cast_signed() - it.debit.0.cast_signed()).sum()
+        };
+        let statements =
+            [0, 1, 2, 3, 4].map(|it| self.statement(it, &format!("from={from}&to={to}")));
+        let sum = |of: fn(&Statement) -> SignedAmount| -> i128 {
+            statements
+                .iter()
+                .map(of)
+                .map(|it| it.gain().cast_signed() - it.loss().cast_signed())
+                .sum()
+        };
+        let booked = net(&[AccountKind::Balance, AccountKind::Reserved]);
+        assert_eq!(sum(|it| it.closing_balance), booked, "{from} to {to}");
+        assert_eq!(sum(|it| it.closing_available), net(&[AccountKind::Balance]), "{from} to {to}");
+    }
+
+    /// Makes enough blocks to fill a segment, and to flush the state after it.
+    fn fill_segments(mut self) -> Self {
+        for payments in [150, 3] {
+            (0..payments).for_each(|_| self.tick());
+            self = self.restart(|_| {});
+        }
+        self
     }
 
     /// Stops the node, runs `meanwhile`, and starts it again.
@@ -318,16 +382,7 @@ fn the_past_stays_the_same_while_money_moves() {
 fn a_close_commits_to_the_trial_balance_and_is_an_event() {
     let it = Books::start(TOKYO, "2027-01-30T09:00+09");
     make_history(&it);
-    let close = |trial: &TrialBalance| {
-        let through = trial.date.unwrap();
-        let trial_balance = trial.digest.unwrap();
-        let action =
-            AdminAction::ClosePeriod { token: EUR, through, height: trial.height, trial_balance };
-        let reason = Reason { code: "MONTH_END".to_owned(), reference: String::new() };
-        let request =
-            Box::new(ActionRequest { action, reason, expires_ms: trial.time_ms + 60_000 });
-        send(&it.bank.admin, &it.sign(0, [Operation::Action { request, evidence: Vec::new() }])).0
-    };
+    let close = |trial: &TrialBalance| it.close(trial);
     assert!(!it.trial("&date=2027-02-01").is_over);
     let stale = it.trial("&date=2027-01-31");
     it.run(0, [dated("2027-01-31"), it.pay(0, 1, 1)]);
@@ -433,14 +488,11 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
 
 #[test]
 fn a_pruned_node_answers_for_the_days_whose_blocks_it_has_and_for_no_others() {
-    let mut it = Books::start(TOKYO, "2027-01-30T09:00+09");
+    let it = Books::start(TOKYO, "2027-01-30T09:00+09");
     let changes = make_history(&it);
     it.run(0, [it.issue(1, 3_649_200)]);
     let mut entries = all_entries(&it);
-    for payments in [150, 3] {
-        (0..payments).for_each(|_| it.tick());
-        it = it.restart(|_| {});
-    }
+    let it = it.fill_segments();
     it.at("2027-02-28T12:00+09").tick();
     let it = it.restart(|ledger| {
         let all = RetentionPolicy { older_than_ms: 0, to: None };
@@ -463,6 +515,132 @@ fn a_pruned_node_answers_for_the_days_whose_blocks_it_has_and_for_no_others() {
     ] {
         assert_code(&it.get(&path), 410, "dropped");
     }
+}
+
+#[test]
+fn statements_by_value_date_add_up_to_the_trial_balance() {
+    let it = Books::start(TOKYO, "2027-01-30T09:00+09");
+    make_history(&it);
+    // More versions than one stride, of which most count for no January statement.
+    for round in 0..70 {
+        it.run(1, [it.pay(1, 2, 1 + round % 2)]);
+    }
+    it.run(0, [dated("2027-01-29"), it.issue(2, 11), dated("2027-01-31"), it.issue(2, 13)]);
+    let days = ["2026-12-31", "2027-01-30", "2027-01-31", "2027-02-01"];
+    for (position, from) in days.iter().enumerate() {
+        days[position..].iter().for_each(|to| it.assert_statements_add_up(from, to));
+    }
+    let day = "from=2027-01-31&to=2027-01-31";
+    let closing = |query: &str| it.statement(2, query).closing_balance;
+    assert_eq!(closing(day), Amount(500 - 40 + 25 + 11 + 13).into());
+    assert_eq!(closing(&format!("{day}&by=booking_date")), Amount(500 - 40).into());
+
+    let path = it.statement_path(2, day);
+    let first: Statement = read(it.bank.node.address(), &format!("{path}&limit=1"));
+    let cursor = first.next_cursor.unwrap();
+    it.run(0, [dated("2027-01-30"), it.issue(2, 1)]);
+    let stale = get(it.bank.node.address(), &format!("{path}&cursor={cursor}"));
+    assert_eq!((stale.status, stale.json()["field"].as_str()), (400, Some("cursor")));
+
+    assert!(!it.statement(2, day).is_final);
+    assert_eq!(it.close(&it.trial("&date=2027-01-31")), ResultCode::Ok);
+    assert!(it.statement(2, day).is_final);
+    it.assert_statements_add_up("2027-01-31", "2027-01-31");
+}
+
+#[test]
+fn a_close_and_the_reports_after_it_survive_the_pruning_of_its_blocks() {
+    let it = Books::start(TOKYO, "2027-01-30T09:00+09");
+    make_history(&it);
+    it.run(0, [it.issue(1, 3_649_200)]);
+    let january = it.trial("&date=2027-01-31");
+    assert_eq!(it.close(&january), ResultCode::Ok);
+    let it = it.fill_segments();
+    it.at("2027-02-28T12:00+09").tick();
+    // The earlier versions of these are about to be pruned.
+    it.at("2027-04-02T00:00+09").run(0, [it.classify(3, CUSTOMERS, "2027-04-01")]);
+    let target = LabelTarget::Wallet(it.bank.ledger.wallets[1]);
+    let category = Some("gold".to_owned());
+    it.run(
+        1,
+        [Operation::Label { target, external_id: None, category, metadata: BTreeMap::new() }],
+    );
+    let march = it.trial("&date=2027-03-31");
+    let it = it.restart(|ledger| {
+        let all = RetentionPolicy { older_than_ms: 0, to: None };
+        assert!(archive(&ledger.data(), &all, ms("2027-02-02T00:00+09")).unwrap().segments > 0);
+    });
+
+    let kept = it.trial("&date=2027-01-31");
+    assert_eq!((january.is_from_close, kept.is_from_close), (false, true));
+    assert_eq!((kept.digest, &kept.categories), (january.digest, &january.categories));
+    assert_code(&it.get("trial-balance?token=EUR&date=2027-01-30"), 410, "dropped");
+    assert_eq!(it.trial("&date=2027-03-31").categories, march.categories);
+    it.assert_statements_add_up("2027-03-01", "2027-03-31");
+    let terms = "from=2027-03-01&to=2027-03-31&rate_ppm=100000&day_count=act_365&rounding=down";
+    let merchants = it.get(&format!("accruals?token=EUR&category=liabilities:merchants&{terms}"));
+    assert_eq!(merchants.json()["accruals"].as_array().map(Vec::len), Some(2));
+    assert_eq!(it.interest(&[1], ("2027-03-01", "2027-03-31"), "act_365"), [31_000]);
+}
+
+#[test]
+fn a_running_node_prunes_no_block_of_an_open_period_or_of_unpaid_interest() {
+    let it = Books::start(TOKYO, "2027-01-30T09:00+09");
+    it.run(0, [it.issue(1, 3_650_000), it.issue(0, 1_000_000)]);
+    let it = it.fill_segments();
+    it.at("2027-02-10T09:00+09").run(0, [it.issue(2, 5)]);
+    let page = it.accruals(&[1], "2027-01-30", "2027-01-31", "rounding=down&day_count=act_365");
+    let AccrualPage { token, side, terms, height, .. } = page;
+    let Accrual { wallet, amount, .. } = page.accruals[0];
+    let counterparty = it.bank.ledger.wallets[0];
+    let paying = PayInterest { token, wallet, side, counterparty, terms, amount, height };
+    it.run(0, [Operation::PayInterest(paying)]);
+    let it = it.fill_segments();
+    it.at("2027-03-10T09:00+09").run(0, [it.issue(2, 7)]);
+    assert_eq!(it.close(&it.trial("&date=2027-02-28")), ResultCode::Ok);
+    let it = it.fill_segments();
+    it.at("2027-04-10T09:00+09").tick();
+    let february = it.interest(&[1], ("2027-02-01", "2027-02-28"), "act_365");
+
+    let Bank { ledger, node, .. } = it.bank;
+    node.stop().unwrap();
+    let mut config = ledger.config();
+    config.archiving = Some(RetentionPolicy { older_than_ms: 0, to: None });
+    let disk = Arc::new(kanjo_store::disk::RealDisk);
+    let node = kanjo_node::start_with(config, disk, it.clock.clone()).unwrap();
+    let it = Books { bank: Bank { admin: admin(&ledger.data()), ledger, node }, ..it };
+    wait_until("January is pruned", || it.get("blocks/2").status == 410);
+    assert_eq!(it.interest(&[1], ("2027-02-01", "2027-02-28"), "act_365"), february);
+    assert_eq!(it.close(&it.trial("&date=2027-03-05")), ResultCode::Ok);
+}
+
+#[test]
+fn the_pages_of_a_category_have_each_wallet_once_and_keep_a_batch_together() {
+    let it = Books::start(TOKYO, "2027-01-30T09:00+09");
+    // The wallets of one owner are in one partition, so a batch has some of each.
+    let batches = [1..=160, 161..=320, 321..=480].map(|numbers| {
+        let mut wallets = BTreeSet::new();
+        for (user, &owner) in it.bank.ledger.users.iter().enumerate() {
+            let create = |number| Operation::CreateWallet { owner, number };
+            it.run(user, Vec::from_iter(numbers.clone().map(create)));
+            wallets
+                .extend(numbers.clone().map(|n| WalletId::derive(it.bank.ledger.chain, owner, n)));
+        }
+        let issue = |&to| Operation::Issue { token: EUR, to, amount: Amount(1) };
+        it.run(0, Vec::from_iter(wallets.iter().map(issue)));
+        wallets
+    });
+    it.at("2027-02-01T09:00+09").tick();
+    let path = "/v1/accruals?token=EUR&category=liabilities&from=2027-01-30&to=2027-01-31\
+        &rate_ppm=1&day_count=act_365&rounding=up";
+    let page =
+        |cursor: &str| -> AccrualPage { read(it.bank.node.address(), &format!("{path}{cursor}")) };
+    let next = |last: &AccrualPage| Some(page(&format!("&cursor={}", last.next_cursor.as_ref()?)));
+    let pages = std::iter::successors(Some(page("")), next);
+    let mut listed = Vec::from_iter(pages.flat_map(|page| page.accruals).map(|it| it.wallet));
+    assert!(listed[..500].iter().all(|wallet| !batches[2].contains(wallet)));
+    listed.sort_unstable();
+    assert_eq!(listed, Vec::from_iter(BTreeSet::from_iter(batches.into_iter().flatten())));
 }
 
 #[test]

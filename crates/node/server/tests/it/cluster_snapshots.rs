@@ -363,6 +363,36 @@ fn a_pruned_leader_brings_up_a_follower_that_is_behind_its_first_block() {
     cluster.assert_audits_clean();
 }
 
+#[test]
+fn members_keep_the_blocks_of_open_books_past_their_retention_time() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.configure = pruning;
+    cluster.start_all();
+    wait_history(&mut cluster, "all know each other", |it| it.copies_min == 3);
+    let leader = cluster.wait_leader();
+    pay(&mut cluster, leader, 60);
+    let time_zone = "UTC0".to_owned();
+    let open = Operation::OpenBooks { token: JPY, time_zone, default_category: "all".to_owned() };
+    let signed = cluster.draft(0).operations(vec![open]).sign(&key(0)).unwrap();
+    submit(&mut cluster, leader, &signed);
+    // Members look for new books once per retention time, which is longer in practice.
+    cluster.stop_all();
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    let opened = cluster.tip(leader).0;
+    pay(&mut cluster, leader, 120);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "a snapshot covers blocks of the books, and all have pruned", |cluster| {
+        pay(cluster, leader, 1);
+        let covers = |n| newest_snapshot(cluster, n).is_some_and(|it| it.0 > opened + 80);
+        (0..3).all(|n| covers(n) && lacks_block(cluster, n, 5))
+    });
+    for n in 0..3 {
+        assert_eq!(status_of(&cluster, n, &format!("/v1/blocks/{opened}")).0, 200);
+    }
+    cluster.stop_all();
+}
+
 /// Rewrites a stopped member's log with valid checksums, as a hostile operator could.
 fn forge(cluster: &Cluster, dir: &Path, mut change: impl FnMut(u64, &mut Vec<u8>)) {
     let open = |first_height| {

@@ -8,7 +8,9 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kanjo_api::journal::{self, AccountKind, JournalEntry, Period, PeriodError, StatementQuery};
+use kanjo_api::journal::{
+    self, AccountKind, DateBasis, JournalEntry, Period, PeriodError, StatementQuery,
+};
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
@@ -43,6 +45,10 @@ pub(super) struct StatementParameters {
     /// The IANA time zone of the dates; by default that of the token's books, or else UTC.
     #[param(example = "Asia/Tokyo")]
     time_zone: Option<String>,
+    /// The date by which entries are selected; by default the value date, if the days are those of
+    /// the token's books.
+    #[param(inline)]
+    by: Option<DateBasis>,
     /// `json`, which is the default, or `csv`.
     #[param(inline)]
     format: Option<Format>,
@@ -105,6 +111,8 @@ pub(super) struct Statement {
     /// The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books.
     #[schema(examples("Asia/Tokyo"))]
     time_zone: String,
+    /// The date by which the entries are selected.
+    by: DateBasis,
     /// The booked balance at the start, which includes the held money.
     opening_balance: SignedDecimal,
     /// The held money at the start.
@@ -126,7 +134,7 @@ pub(super) struct Statement {
     /// The entries that are not booked, oldest first: a credit of the account `reserved` where
     /// money was set aside, and of the account `balance` where it was released.
     hold_entries: Vec<Entry>,
-    /// Whether this is the last page of a period that has ended, so that no entry can be added.
+    /// Whether this is the last page of a period that has ended or, by value date, is closed.
     is_final: bool,
     /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
     next_cursor: Option<String>,
@@ -182,6 +190,7 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         hold_entries: statement.hold_entries.into_iter().map(entry).collect(),
         token: statement.symbol,
         time_zone: statement.time_zone,
+        by: statement.by,
         is_final: statement.is_final,
         next_cursor: statement.next_cursor,
     }
@@ -197,8 +206,8 @@ pub(super) async fn statement(
     Path(path): Path<CustomerPath>,
     Query(parameters): Query<StatementParameters>,
 ) -> Result<Response> {
-    let StatementParameters { token, from, to, time_zone, format, cursor } = parameters;
-    let query = StatementQuery { token, from, to, time_zone };
+    let StatementParameters { token, from, to, time_zone, by, format, cursor } = parameters;
+    let query = StatementQuery { token, from, to, time_zone, by };
     let invalid = |it: PeriodError| ApiError::bad_request(it.to_string(), it.field());
     // A rule that is not that of the token's books is left for the node to refuse.
     let name = query.time_zone.as_deref().filter(|it| !kanjo_api::time_zone::is_rule(it));

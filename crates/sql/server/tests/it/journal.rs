@@ -513,7 +513,8 @@ async fn the_books_are_rows_and_their_trial_balance_is_the_nodes_for_every_date_
     let trial = history.client.trial_balance(&trial).unwrap();
     let (through, height, trial_balance) =
         (trial.date.unwrap(), trial.height, trial.digest.unwrap());
-    let close = AdminAction::ClosePeriod { token, through, height, trial_balance };
+    let closed = kanjo_api::books::closing_balances(&trial.lines).unwrap().lines();
+    let close = AdminAction::ClosePeriod { token, through, height, trial_balance, lines: closed };
     history.run(ALICE, [action(close, Vec::new())]);
     for (query, expected) in [
         ("SELECT time_zone, categories, closed_through FROM token_books WHERE token = 3".to_owned(), "<+14>-14|3|2024-02-29".to_owned()),

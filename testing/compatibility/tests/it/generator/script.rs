@@ -348,6 +348,19 @@ impl Script {
             "text" => concatenate(arguments).into(),
             "get" => serde_json::from_slice(&self.get(&concatenate(arguments))).unwrap(),
             "time" => json!(self.now_ms() + first.as_u64().unwrap() * 1_000),
+            "closing" => {
+                let mut balances = kanjo_types::books::ClosingBalances::default();
+                for line in first.as_array().unwrap() {
+                    let text = |name: &str| line[name].as_str().unwrap_or_default();
+                    let amounts = (typed!(line["debit"]), typed!(line["credit"]));
+                    balances.add((text("account"), text("category")), amounts).unwrap();
+                }
+                json!(balances.lines())
+            }
+            "empty_digest" => {
+                let empty = kanjo_types::books::ClosingBalances::default();
+                json!(empty.digest(typed!(first), typed!(arguments[1])))
+            }
             "users" => json!(sorted::<UserId>(typed!(arguments))),
             "keys" => json!(sorted::<PublicKey>(typed!(arguments))),
             "schedules" => json!(sorted::<kanjo_types::ScheduleId>(typed!(arguments))),

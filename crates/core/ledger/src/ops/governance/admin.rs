@@ -203,8 +203,8 @@ pub(crate) fn execute_action(
             Ok(())
         }
         AdminAction::Recover { user, access } => replace_keys(tx, *user, access),
-        AdminAction::ClosePeriod { token, through, trial_balance, .. } => {
-            close_period(tx, record.id, *token, *through, *trial_balance)
+        AdminAction::ClosePeriod { token, through, trial_balance, lines, .. } => {
+            close_period(tx, record.id, *token, *through, *trial_balance, lines)
         }
         // The action's own record is the only effect.
         AdminAction::Audit { .. } => Ok(()),

@@ -116,12 +116,7 @@ impl ScenarioState {
                 amount: amount(words.0[1]),
                 token: self.token(words.0[2]),
             },
-            "closes" => AdminAction::ClosePeriod {
-                height: self.computed_height(words),
-                through: date(words.clause("through").expect("through which date")),
-                token: self.token(words.0[1]),
-                trial_balance: Hash([0x7b; 32]),
-            },
+            "closes" => self.close(words),
             "makes" => {
                 let threshold = words.clause("threshold");
                 let names = words.names("makes").expect("whom");
@@ -168,6 +163,21 @@ impl ScenarioState {
             },
         };
         (action, Vec::new())
+    }
+
+    /// Parses `closes JPY through DATE [with DEBIT/CREDIT]`, the totals of its trial balance.
+    fn close(&mut self, words: &mut Words<'_>) -> AdminAction {
+        let totals = words.clause("with").unwrap_or("5/5");
+        let (debit, credit) = totals.split_once('/').expect("two totals");
+        let mut balances = kanjo_types::books::ClosingBalances::default();
+        let zero = kanjo_types::Amount::ZERO;
+        balances.add(("issuance", ""), (amount(debit), zero)).unwrap();
+        balances.add(("balance", "liabilities"), (zero, amount(credit))).unwrap();
+        let height = self.computed_height(words);
+        let through = date(words.clause("through").expect("through which date"));
+        let token = self.token(words.0[1]);
+        let trial_balance = balances.digest(token, through);
+        AdminAction::ClosePeriod { token, through, height, trial_balance, lines: balances.lines() }
     }
 
     /// Parses `freezes wallet bob in JPY both until 50`, `unfreezes user bob in JPY` or `freezes

@@ -187,7 +187,7 @@ impl ScenarioState {
         };
         let text = match self.auxiliary_record(table, key) {
             Some(Record::Close(it)) => {
-                assert_eq!(it.trial_balance, Hash([0x7b; 32]));
+                assert_eq!(Vec::from_iter(it.lines.iter().map(|line| line.credit.0)), [5, 0]);
                 assert_eq!(it.action, self.action_id(expected[2]), "{}", self.location);
                 format!("by {}", expected[2])
             }

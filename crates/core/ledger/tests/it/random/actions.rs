@@ -126,7 +126,15 @@ impl Run {
             }
             Kind::ClosePeriod => {
                 let (through, height) = (days_ago(time_ms, pick % 8), self.chain.height());
-                AdminAction::ClosePeriod { token, through, height, trial_balance: Hash::ZERO }
+                let trial_balance =
+                    kanjo_types::books::ClosingBalances::default().digest(token, through);
+                AdminAction::ClosePeriod {
+                    token,
+                    through,
+                    height,
+                    trial_balance,
+                    lines: Vec::new(),
+                }
             }
             Kind::Book => AdminAction::Book {
                 token,

@@ -126,7 +126,20 @@ pub fn record() -> impl Strategy<Value = Record> {
         ),
         (wallet(), token(), links(), text(8), side(), date()).prop_map(
             |(wallet, token, links, category, normal_side, since)| {
-                ClassificationRecord { wallet, token, links, category, normal_side, since }.into()
+                let replaced = Some(kanjo_types::books::ReplacedCategory {
+                    category: category.clone(),
+                    since,
+                });
+                ClassificationRecord {
+                    wallet,
+                    token,
+                    links,
+                    category,
+                    normal_side,
+                    since,
+                    replaced,
+                }
+                .into()
             }
         ),
         (wallet(), token(), links(), of(date()), of(date()), amount()).prop_map(

@@ -220,7 +220,8 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
         (token(), claim_id()).prop_map(|(token, claim)| AdminAction::CancelClaim { token, claim }),
         (token(), banking::date(), any::<u64>(), hash()).prop_map(
             |(token, through, height, trial_balance)| {
-                AdminAction::ClosePeriod { token, through, height, trial_balance }
+                let lines = crate::values::banking::closing().lines();
+                AdminAction::ClosePeriod { token, through, height, trial_balance, lines }
             }
         ),
         (token(), wallet(), wallet(), amount(), of(banking::date())).prop_map(

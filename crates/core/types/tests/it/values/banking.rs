@@ -2,8 +2,8 @@
 
 use super::{filled, ids};
 use kanjo_types::books::{
-    AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord, ImportedDays,
-    ImportedEntry, OverdraftSpan,
+    AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord, ClosingBalances,
+    ImportedDays, ImportedEntry, OverdraftSpan, ReplacedCategory,
 };
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
@@ -101,6 +101,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         category: category(),
         normal_side,
         since: through,
+        replaced: Some(ReplacedCategory { category: "assets".to_owned(), since: through }),
     };
     let accrual = AccrualRecord {
         wallet,
@@ -114,7 +115,9 @@ pub fn records() -> Vec<(&'static str, Record)> {
         overdrawn: Some(OverdraftSpan { peak: Amount(400), first: through, last: None }),
         imports: vec![ImportedDays { import: 7, first: Date::MIN, last: through }],
     };
-    let (trial_balance, action) = (filled(0x7b), ActionId([0xac; 16]));
+    let (trial_balance, action) = (closing().digest(token, through), ActionId([0xac; 16]));
+    let lines = closing().lines();
+    let time_ms = 1_709_251_200_000;
     let flow = |total, settled| InterbankFlow { total: Amount(total), settled: Amount(settled) };
     let (terms, sent, received) = (terms(SettlementMode::Immediate), flow(900, 700), flow(50, 0));
     let side = InterbankRecord {
@@ -132,7 +135,20 @@ pub fn records() -> Vec<(&'static str, Record)> {
         ("category", CategoryRecord { token, category: category(), links, normal_side }.into()),
         ("classification", classification.into()),
         ("accrual", accrual.into()),
-        ("close", CloseRecord { token, through, links, trial_balance, action }.into()),
+        (
+            "close",
+            CloseRecord { token, through, links, trial_balance, action, time_ms, lines }.into(),
+        ),
         ("interbank agreement", side.into()),
     ]
+}
+
+/// Returns a trial balance of two lines.
+pub fn closing() -> ClosingBalances {
+    let mut balances = ClosingBalances::default();
+    balances
+        .add(("balance", "liabilities:customers"), (Amount::ZERO, Amount(1_000)))
+        .expect("small");
+    balances.add(("issuance", ""), (Amount(1_000), Amount::ZERO)).expect("small");
+    balances
 }

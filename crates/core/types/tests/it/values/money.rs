@@ -149,7 +149,8 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
                 token,
                 through: banking::date(),
                 height: 7,
-                trial_balance: filled(0x7b),
+                trial_balance: banking::closing().digest(token, banking::date()),
+                lines: banking::closing().lines(),
             },
         ),
         (

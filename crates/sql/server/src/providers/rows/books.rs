@@ -78,6 +78,7 @@ fn closes() -> RowTable {
         column("through", Kind::Date, of!(Close, it => Value::Date(it.through))),
         column("trial_balance", Kind::Text, of!(Close, it => Value::text(it.trial_balance))),
         column("action", Kind::Text, of!(Close, it => Value::text(it.action))),
+        column("lines", Kind::Text, of!(Close, it => Value::json(&it.lines))),
     ];
     table("closed_periods", Table::Closes, &[TOKEN], columns)
 }

@@ -14,6 +14,7 @@ import org.kanjo.api.TrialBalance;
 import org.kanjo.api.TrialBalanceLine;
 import org.kanjo.codec.Codecs;
 import org.kanjo.types.AdminAction;
+import org.kanjo.types.ClosingLine;
 import org.kanjo.types.Hash;
 
 /** What the books of a token commit to. See {@code docs/concepts/books.md}. */
@@ -23,18 +24,21 @@ public final class Books {
   /** Returns the digest with which a close commits to the lines of a dated trial balance. */
   public static Hash digest(TrialBalance report) {
     InvalidArgumentException.check(report.date() != null, "expected a trial balance as of a date");
+    List<ClosingLine> lines = closingLines(report);
+    var bytes = new ByteArrayOutputStream();
+    lines.forEach(line -> bytes.writeBytes(ClosingLine.CODEC.encode(line)));
+    return Hash.tagged("kanjo/trial/1", Codecs.U32.encode(report.token()), Codecs.DATE.encode(report.date()),
+        Codecs.U32.encode((long) lines.size()), bytes.toByteArray());
+  }
+
+  /** Returns the sums by account and category that are not zero, in the order of a close. */
+  private static List<ClosingLine> closingLines(TrialBalance report) {
     var sums = new TreeMap<TrialBalanceLine, List<BigInteger>>(Comparator.<TrialBalanceLine, String>comparing(it -> it.account().toString())
         .thenComparing(it -> category(it).getBytes(StandardCharsets.UTF_8), Arrays::compareUnsigned));
     report.lines().stream().filter(it -> it.debit().add(it.credit()).signum() > 0).forEach(it ->
         sums.merge(it, List.of(it.debit(), it.credit()), (a, b) -> List.of(a.get(0).add(b.get(0)), a.get(1).add(b.get(1)))));
-    var lines = new ByteArrayOutputStream();
-    sums.forEach((line, amounts) -> {
-      lines.writeBytes(Codecs.STRING.encode(line.account().toString()));
-      lines.writeBytes(Codecs.STRING.encode(category(line)));
-      amounts.forEach(amount -> lines.writeBytes(Codecs.AMOUNT.encode(amount)));
-    });
-    return Hash.tagged("kanjo/trial/1", Codecs.U32.encode(report.token()), Codecs.DATE.encode(report.date()),
-        Codecs.U32.encode((long) sums.size()), lines.toByteArray());
+    return sums.entrySet().stream().map(it ->
+        new ClosingLine(it.getKey().account().toString(), category(it.getKey()), it.getValue().get(0), it.getValue().get(1))).toList();
   }
 
   /**
@@ -43,7 +47,7 @@ public final class Books {
    */
   public static AdminAction closingAction(TrialBalance report) {
     InvalidArgumentException.check(report.isOver(), "expected a trial balance as of a date that had ended by its last block");
-    return new AdminAction.ClosePeriod(report.token(), report.date(), report.height(), digest(report));
+    return new AdminAction.ClosePeriod(report.token(), report.date(), report.height(), digest(report), closingLines(report));
   }
 
   /**

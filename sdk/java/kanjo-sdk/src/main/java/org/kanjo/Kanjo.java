@@ -305,6 +305,11 @@ public final class Kanjo implements AutoCloseable {
     return pages(statementPath(wallet, token, dates), Statement.CODEC, Statement::nextCursor);
   }
 
+  /** Returns the same pages by booking date or by value date, which is the default in a token's books. */
+  public Stream<Statement> statementPages(WalletId wallet, Token token, DateRange dates, DateBasis by) {
+    return pages(query(statementPath(wallet, token, dates), "by", by), Statement.CODEC, Statement::nextCursor);
+  }
+
   /** Returns a whole statement as CSV. It starts with a byte order mark, for Excel. */
   public String statementCsv(WalletId wallet, Token token, DateRange dates) {
     var csv = new StringBuilder();
