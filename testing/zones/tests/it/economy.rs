@@ -136,7 +136,7 @@ pub fn open_books(token: TokenId) -> Operation {
     Operation::OpenBooks { token, time_zone, default_category }
 }
 
-fn yesterday(chain: &Chain) -> Date {
+pub fn yesterday(chain: &Chain) -> Date {
     let days = i32::try_from(chain.time_ms / 86_400_000).unwrap();
     "1969-12-31".parse::<Date>().unwrap().plus_days(days).unwrap()
 }
@@ -216,7 +216,7 @@ pub fn state(chain: &Chain, wallet: WalletId, token: TokenId) -> (u128, StateExt
     row.map_or_else(Default::default, |row| (row.balance.0, row.extra()))
 }
 
-fn inclusion_of(chain: &Chain, original: &Entry) -> ReversalEvidence {
+pub fn inclusion_of(chain: &Chain, original: &Entry) -> ReversalEvidence {
     let block = |height: u64| &chain.blocks[usize::try_from(height).unwrap()];
     let at = block(original.record.height);
     inclusion::build(&at.header, &at.entries, original.record.position).unwrap()

@@ -8,6 +8,7 @@
 mod banks;
 mod bridge;
 mod netting;
+mod pairs;
 mod paths;
 mod probes;
 
