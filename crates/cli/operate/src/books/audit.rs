@@ -110,17 +110,16 @@ impl BooksAudit {
     }
 
     /// Adds the next block, which must be verified, and checks its closes and interest payments.
-    /// The ledger dates nothing into their periods afterwards, so the end of the block will do.
+    /// Interest is computed before its block, in which a correction can follow it. Nothing is dated
+    /// into a closed period, so for a close the end of the block will do.
     pub(super) fn apply(&mut self, block: &Block) -> CliResult {
-        let mut paying = Vec::new();
-        for line in block_lines(block).map_err(untrusted)? {
-            if line.posting.token == self.token {
-                self.post(&line).ok_or_else(too_large)?;
-                if line.posting.kind == PostingKind::Interest {
-                    paying.push(line.position);
-                }
-            }
-        }
+        let mut lines = block_lines(block).map_err(untrusted)?;
+        lines.retain(|line| line.posting.token == self.token);
+        let interest = lines.iter().filter(|line| line.posting.kind == PostingKind::Interest);
+        let paying: Vec<_> = interest.map(|line| line.position).collect();
+        let is_paying = |entry: &&Entry| paying.binary_search(&entry.record.position).is_ok();
+        block.entries.iter().filter(is_paying).try_for_each(|entry| self.check_interest(entry))?;
+        lines.iter().try_for_each(|line| self.post(line)).ok_or_else(too_large)?;
         for entry in &block.entries {
             entry.rows.iter().try_for_each(|row| self.update_chart(&row.record))?;
             for row in &entry.rows {
@@ -129,9 +128,6 @@ impl BooksAudit {
                 {
                     self.check_close(entry.record.id, close).ok_or_else(too_large)?;
                 }
-            }
-            if paying.binary_search(&entry.record.position).is_ok() {
-                self.check_interest(entry)?;
             }
         }
         Ok(())
