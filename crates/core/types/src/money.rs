@@ -11,7 +11,9 @@ use crate::field::{
     FieldResult, ValidationError, ValidationResult, check_payment, check_positive, check_reference,
 };
 use crate::hash::{self, Hash, TAG_ATTRIBUTE};
-use crate::id::{ActionId, ClaimId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId};
+use crate::id::{
+    ActionId, ClaimId, PaymentId, RelationId, TokenId, TransactionId, UserId, WalletId,
+};
 use crate::outcome::Refusal;
 use crate::policy::{CLASSES_MAX, Policy};
 use crate::posting::{NumberedPosting, Posting, PostingKind};
@@ -866,7 +868,10 @@ impl AdminAction {
             Self::ClosePeriod { token, through, trial_balance, lines, .. } => {
                 Ok(check_closing(*token, *through, lines, *trial_balance)?)
             }
-Self::Freeze { .. } | Self::Unfreeze { .. } | Self::Audit { .. } | Self::CancelClaim { .. } => Ok(()),
+            Self::Freeze { .. }
+            | Self::Unfreeze { .. }
+            | Self::Audit { .. }
+            | Self::CancelClaim { .. } => Ok(()),
         }
     }
 }

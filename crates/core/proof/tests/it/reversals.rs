@@ -178,7 +178,11 @@ fn the_action_must_be_executed_and_order_this_reversal() {
     }
     refused(&|_| reverse(1, &[other], &[]));
     refused(&|id| reverse(2, &[id], &[]));
-    refused(&|_| AdminAction::Unfreeze { token: TokenId(1), target: FreezeTarget::Token, freeze: ActionId([1; 16]) });
+    refused(&|_| AdminAction::Unfreeze {
+        token: TokenId(1),
+        target: FreezeTarget::Token,
+        freeze: ActionId([1; 16]),
+    });
 }
 
 #[test]

@@ -130,7 +130,13 @@ fn start_with_hold() -> (Bank, PendingId) {
 
 fn seize_one(bank: &Bank) -> AdminAction {
     let wallets = &bank.ledger.wallets;
-    AdminAction::Seize { token: EUR, from: wallets[SUSPECT], to: wallets[0], amount: Amount(1) }
+    AdminAction::Seize {
+        token: EUR,
+        from: wallets[SUSPECT],
+        to: wallets[0],
+        amount: Amount(1),
+        loss: None,
+    }
 }
 
 #[test]

@@ -22,7 +22,9 @@ use kanjo_types::hash::{TAG_REPLACED, digest_of};
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{AdminAction, FreezeTarget, Grant, ReversalEvidence, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::policy::{AMENDMENT_NOTICE_MS, ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules};
+use kanjo_types::policy::{
+    AMENDMENT_NOTICE_MS, ClawbackPolicy, Policy, ReversalRule, ScheduledPolicy, TokenRules,
+};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ActionRecord, AuthorityRecord, Freeze, Links, TermsRecord};
 use kanjo_types::{Access, Amount, Hash, TokenId, UserId, WalletId};

@@ -7,10 +7,10 @@ use kanjo_types::money::{
     ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Loss, PaymentPart, Reason,
     ReversalEvidence, Role,
 };
+use kanjo_types::record::RowKey;
 use kanjo_types::{
     ActionId, Amount, Hash, Operation, PaymentId, ResultCode, TokenId, TransactionId,
 };
-use kanjo_types::record::RowKey;
 use kanjo_types::{Record, Table};
 
 fn role(text: &str) -> Role {

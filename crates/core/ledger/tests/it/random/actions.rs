@@ -136,13 +136,7 @@ impl Run {
                     lines: Vec::new(),
                 }
             }
-            Kind::Book => AdminAction::Book {
-                token,
-                from: wallet,
-                to: self.wallet(to, 0),
-                amount: Amount(amount),
-                value_date: (pick % 2 == 0).then(|| days_ago(time_ms, pick % 8)),
-            },
+            Kind::Book => self.booking(plan, token, time_ms),
             Kind::Recover => self.recovery(plan)?,
             Kind::Reverse => return self.reversal(plan, token),
             Kind::ReversePart => return self.with_evidence(self.correction(plan, token)?),
@@ -168,6 +162,16 @@ impl Run {
             },
         };
         Some((action, Vec::new()))
+    }
+
+    fn booking(&self, plan: &Plan, token: TokenId, time_ms: u64) -> AdminAction {
+        AdminAction::Book {
+            token,
+            from: self.wallet(plan.from, plan.pick),
+            to: self.wallet(plan.to, 0),
+            amount: Amount(plan.amount),
+            value_date: plan.pick.is_multiple_of(2).then(|| days_ago(time_ms, plan.pick % 8)),
+        }
     }
 
     /// Gives new keys to one of the users who have guardians.

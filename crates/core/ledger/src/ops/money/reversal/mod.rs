@@ -12,9 +12,9 @@
 //! # Invariant
 //! No wallet returns more than the named postings paid to it, less what has gone back of them.
 
+use crate::ops::money::booking::free_interest_days;
 use crate::ops::money::claim::{cancel_claim, cancel_claims, open_claim};
 use crate::ops::money::hold::recoverable_funds;
-use crate::ops::money::booking::free_interest_days;
 use crate::ops::money::returns::{put_returns, recorded_returns, recount, returns_of};
 use crate::ops::money::reversal::clawback::{Clawback, NetPositions};
 use crate::state::table::Row as _;
