@@ -39,7 +39,7 @@ export const ResultCodeMessages = {
   already_settled: "The hold was already captured or released, or has expired.",
   pending_expired: "The hold has expired; the funds return to the payer.",
   exceeds_reserved: "The amount exceeds what is on hold, plus the tolerance for a capture.",
-  part_of_chain: "A chain of holds can only be captured in full, and its amounts cannot change.",
+  part_of_chain: "A chain of holds can only be captured in full, and its amounts cannot change. If a seizure or reversal has reduced one of them, its payee must sign the capture.",
   bundle_closed: "The bundle was already paid or declined.",
   bundle_expired: "The deadline to agree to the bundle has passed.",
   already_agreed: "The signer has already agreed.",
@@ -48,14 +48,14 @@ export const ResultCodeMessages = {
   action_expired: "The deadline to approve the action has passed.",
   action_waiting: "The action has enough approvals and is waiting for its delay to pass.",
   action_not_ready: "The action cannot be executed yet: it needs more approvals, or its delay has not passed.",
-  already_frozen: "The target already has an identical freeze.",
-  not_frozen: "The target is not frozen.",
+  already_frozen: "The target already has this freeze, with the same reason; give another case its own reference.",
+  not_frozen: "This freeze is not in force on the target.",
   reversal_too_late: "The token's reversal window has passed for one of the transactions.",
-  already_reversed: "One of the transactions was already reversed or clawed back.",
-  bad_evidence: "The supplied proofs do not prove the listed transactions on this ledger, in this order.",
-  not_reversible: "One of the transactions failed, issued or redeemed money, moved nothing in this token, settled several zone orders at once, or paid between banks. Reverse a single payment of it instead.",
+  already_reversed: "Nothing is left of the payments: all was already reversed, refunded or seized.",
+  bad_evidence: "The supplied proofs do not prove the listed payments on this ledger, in the order of their transactions.",
+  not_reversible: "Only a payment to a wallet in this token can go back: not an issue, a redemption, a hold, a reversal, a bridge transfer or a payment to another bank. One from another bank has no trail or value date, and is not seized for or reinstated. Interest that was wholly reversed must be paid anew.",
   funds_moved: "The funds were already spent, and the token's policy does not allow recovering the shortfall.",
-  claim_settled: "The claim was already paid in full.",
+  claim_settled: "The claim was already paid or cancelled.",
   attribute_erased: "The attribute was already erased.",
   token_frozen: "All payments in the token are frozen.",
   source_frozen: "Payments from the paying wallet are frozen.",
@@ -66,7 +66,7 @@ export const ResultCodeMessages = {
   day_limit: "The payment would exceed the daily limit of the wallet's class.",
   below_floor: "The paying wallet would fall below its floor.",
   balance_limit: "A receiving wallet would exceed the balance limit of its class. If several operations pay other users, the first of them is named.",
-  supply_cap: "The amount in circulation would exceed the token's supply cap.",
+  supply_cap: "The supply and the credit outstanding together would exceed the token's supply cap.",
   nothing_issued: "The total redeemed would exceed the total issued.",
   nothing_to_pay: "There is nothing to pay, because the debtor has no funds.",
   balance_too_low: "Condition not met: the wallet's balance is too low.",
@@ -122,7 +122,7 @@ export const ResultCodeMessages = {
   nothing_settles: "None of these payments is queued and can settle within the payers' funds and netting limits.",
   quorum_floor: "The voters would be fewer than the quorum floor; add a member or lower the floor.",
   floor_too_low: "Byzantine finality needs a floor of more than two thirds of the executors.",
-  quota_exceeded: "The operation would exceed a signer's quota; close or delete something, or ask an operator to raise the quota.",
+  quota_exceeded: "The operation would exceed storage_bytes, or the quota that counts what it creates: users, wallets, tokens, attributes, schedules, pending_payments, bundles, proposals or relations. Finish or delete something, or ask an operator to raise that quota.",
   user_suspended: "The user is suspended; an operator must resume it first.",
   not_suspended: "The user is not suspended.",
   protected_user: "Operators have no quotas, and neither operators nor governors can be suspended.",
@@ -136,7 +136,7 @@ export const ResultCodeMessages = {
   wallet_not_empty: "The wallet still has a balance, a hold, an overdraft or a claim in some token.",
   wallet_closed: "The paying or the receiving wallet, or the one that the operation names, is closed.",
   not_refundable: "Only a payment between two wallets can be refunded; a refund, fee, issue or reversal cannot.",
-  refund_mismatch: "A refund must be in the payment's token, from the wallet that received it to the one that paid.",
+  refund_mismatch: "A refund must be in the payment's token, from the wallet that received it to the one that paid. A seizure must pay the wallet whose loss it makes good.",
   refund_exceeds_payment: "The refunds of this payment would add up to more than its amount.",
   zone_not_allowed: "The issuer has not allowed this token in this zone; holders can only recall.",
   already_bound: "The wallet's owner already has a binding to this zone in this token.",
@@ -188,7 +188,7 @@ export const ResultCodeMessages = {
   shared_key: "Two of the users who must approve separately have a key in common; name another user, or give one of them new keys.",
   authority_revoked: "The payer has revoked what its earlier keys authorised. Such a hold is captured only if the payer or an operator signs too.",
   second_signer_needed: "The user holds a role in a token or is a member of a netting; another operator, a governor, or a colleague in each of its roles and nettings must sign too.",
-  reversal_exceeds_payment: "One of the transactions did not move this amount between the named wallets, apart from what was already refunded or reversed.",
+  reversal_exceeds_payment: "The amount is more than is left of the payment or claim, than passed along the trail or, to reinstate it, than was reversed.",
   bridge_halted: "The bridge is halted until its governors resume it.",
   bridge_not_halted: "The bridge is not halted.",
   nothing_owed: "The transfer has no unclaimed refund, or the amount exceeds the token's shortfall.",
@@ -211,7 +211,7 @@ export const ResultCodeMessages = {
   no_books: "The token has no books; its accountant must open them first.",
   books_exist: "The token's books are already open.",
   not_accountant: "The token's accountant must sign.",
-  not_approver: "The token's approver must sign too, because a wallet whose normal side is debit can pay without funds.",
+  interest_too_high: "The rate is above the token's maximum, or the amount is more than that rate can yield.",
   unknown_category: "The token's chart lacks this category, or its parent; define it first.",
   category_exists: "The token's chart already has this category, which cannot be changed.",
   chart_full: "A chart has at most 10,000 categories.",
@@ -219,8 +219,8 @@ export const ResultCodeMessages = {
   period_closed: "The date is in a closed period; book a correction with a later date.",
   period_not_over: "The period's last day has not ended in the time zone of the token's books.",
   books_changed: "Something was back-dated after the height at which this was computed; compute it again.",
-  interest_accrued: "Interest was already paid on the wallet for this date or a later one; use a later date.",
-  date_too_early: "Interest cannot be dated before the last day of its period.",
+  interest_accrued: "Interest was already paid on the wallet for this date or a later one; use a later date, or reverse that interest first.",
+  date_too_early: "Interest cannot be dated before the last day of its period, nor a reversal before its payments.",
   no_interbank_agreement: "The two tokens' banks have no agreement in force: both must enable terms with the same settlement token and mode, under which they can still settle.",
   interbank_limit: "The payer's bank would owe the payee's bank more than their limit; try again after they have settled.",
   settlement_failed: "The payer's bank cannot settle with the payee's bank at present.",
@@ -235,6 +235,10 @@ export const ResultCodeMessages = {
   upgrade_in_progress: "An upgrade holds the lock; it must be finished, rolled back or unlocked first.",
   unknown_upgrade: "This upgrade does not hold the lock.",
   protocol_unavailable: "The protocol version must be newer than the active one, and every member must support it.",
+  wallet_unavailable: "The wallet of another user cannot make or receive this payment; ask its owner. If there are several payments, the first is named.",
+  too_many_freezes: "A target has at most 32 freezes, and the last must be indefinite and block both directions. This one was not imposed; lift another first.",
+  change_conflict: "This would overwrite a change made since it was proposed, or an announced policy. Propose it again; to withdraw an announcement, set the policy that is in force.",
+  already_imported: "Another import has covered some of these days of the wallet; leave them out.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -261,7 +265,7 @@ export const RefusalMessages = {
   invalid_schedule: "An interval must be at least one minute, 1 to 3,660 days, or 1 to 120 months; 'times' requires 'every'.",
   invalid_reason: "A reason code must have 1 to 16 characters of A-Z, 0-9 and _.",
   invalid_terms: "The class must be 0 to 7, and a wallet may have a credit limit or a floor, but not both.",
-  invalid_reversal: "A reversal must list 1 to 256 distinct transactions, with a proof for each; a partial one also lists the wallets that the money passed through.",
+  invalid_reversal: "A reversal must list 1 to 4,096 distinct payments of at most 256 transactions, with a proof for each transaction, and overdraw at most 256 wallets.",
   invalid_attribute: "An attribute name must have 1 to 32 characters of a-z, 0-9 and _.",
   invalid_interest: "Interest needs a rate above zero, and a period of 1 to 3,660 days.",
   invalid_member: "Name, address and API URL must have 1 to 128 bytes without control characters, and all keys must be valid.",
@@ -283,7 +287,7 @@ export const RefusalMessages = {
   signer_suspended: "An operator has suspended the author or a party; ask the ledger's operators.",
   invalid_idempotency_key: "An idempotency key must have 1 to 128 visible ASCII characters.",
   idempotency_conflict: "The author has used this idempotency key for other operations; use a new key.",
-  idempotency_limit: "The author has too many idempotency keys in the window; wait until some expire, or ask an operator to raise its storage quota.",
+  growth_budget_exceeded: "The author has added more to the ledger than its quota log_bytes allows in an hour; the field says when to retry. An operator can raise that quota.",
   invalid_label: "A label may have an external id of 1 to 128 bytes, a category of 1 to 64, and 16 metadata keys of 1 to 64 with values of at most 256, without control characters; an operation that it names must be an earlier payment without another label.",
   invalid_time_zone: "The time zone must be a POSIX TZ rule of at most 64 bytes, such as JST-9; GET /v1/time-zones returns the rule for a name.",
   invalid_zone_money: "A sync must list 1 to 1,024 bindings, and an order may have at most 16 legs of goods.",
@@ -303,6 +307,7 @@ export const RefusalMessages = {
   invalid_import: "An import needs 1 to 20,000 entries.",
   invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.",
   hidden_balance: "A contract read another customer's balance or allowance, or made a payment that depends on one and did not complete. Without the scope read-all, such a call has no outcome.",
+  invalid_trial_balance: "A close needs the lines of its trial balance and their digest: in order, none twice or zero, and with equal debits and credits.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -356,9 +361,13 @@ export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, r
 export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | null; max_day?: Amount | null };
 export const ClassLimits: c.Codec<ClassLimits> = c.strict({ max_balance: c.option(Amount), max_payment: c.option(Amount), max_day: c.option(Amount) });
 
+/** The parts in which a later policy may be stricter than the charter, always after notice. */
+export type Amendments = "limits" | "controls" | "nothing";
+export const Amendments: c.Codec<Amendments> = c.union(["limits", null], ["controls", null], ["nothing", null]);
+
 /** The features and limits of a token. The default permits only issuing, redeeming and paying. */
-export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number; seizable?: boolean; limits_per_user?: boolean };
-export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false) });
+export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number; seizable?: boolean; limits_per_user?: boolean; max_interest_ppm?: number | null; amendments?: Amendments };
+export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false), max_interest_ppm: c.option(c.u32), amendments: c.or(Amendments, "limits") });
 
 /** A set of permissions over a token or over another user. */
 export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian" | "accountant";
@@ -446,43 +455,67 @@ export const FreezeTarget: c.Codec<FreezeTarget> = c.union(["wallet", WalletId],
 export type Direction = "incoming" | "outgoing" | "both";
 export const Direction: c.Codec<Direction> = c.union(["incoming", null], ["outgoing", null], ["both", null]);
 
-/** The digest of a transaction's body, which its author signs. */
-export type TransactionId = Hash;
-export const TransactionId: c.Codec<TransactionId> = Hash;
+/** The id of an administrative action. Text form `kja1…`. */
+export type ActionId = string;
+export const ActionId: c.Codec<ActionId> = c.id("kja");
+
+/** The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`. */
+export type PaymentId = string;
+export const PaymentId: c.Codec<PaymentId> = c.paymentId;
+
+/** An amount of a payment, or of another reversible posting. */
+export type PaymentPart = { payment: PaymentId; amount?: Amount | null };
+export const PaymentPart: c.Codec<PaymentPart> = c.strict({ payment: PaymentId, amount: c.option(Amount) });
 
 /** A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`. */
 export type Date = string;
 export const Date: c.Codec<Date> = c.date;
+
+/** The id of a claim that a reversal left on a wallet. Text form `kjc1…`. */
+export type ClaimId = string;
+export const ClaimId: c.Codec<ClaimId> = c.id("kjc");
+
+/** What a seizure makes good. */
+export type Loss = { payment: PaymentId } | { claim: ClaimId };
+export const Loss: c.Codec<Loss> = c.union(["payment", PaymentId], ["claim", ClaimId]);
+
+/** A line of a closed trial balance: the accounts of one kind and category. */
+export type ClosingLine = { account: string; category: string; debit: Amount; credit: Amount };
+export const ClosingLine: c.Codec<ClosingLine> = c.strict({ account: c.string, category: c.string, debit: Amount, credit: Amount });
 
 /** An administrative action, which requires a role. */
 export type AdminAction =
   | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
   | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
   | { type: "freeze"; token: TokenId; target: FreezeTarget; direction: Direction; until_ms?: number | null }
-  | { type: "unfreeze"; token: TokenId; target: FreezeTarget }
-  | { type: "set_terms"; token: TokenId; wallet: WalletId; approved: boolean; class?: number; credit?: Amount; floor?: Amount }
-  | { type: "reverse"; token: TokenId; originals: TransactionId[]; trail?: TransactionId[] }
+  | { type: "unfreeze"; token: TokenId; target: FreezeTarget; freeze: ActionId }
+  | { type: "set_terms"; token: TokenId; wallet: WalletId; approved: boolean; class: number; credit: Amount; floor: Amount }
+  | { type: "reverse"; token: TokenId; payments: PaymentPart[]; trail?: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
   | { type: "set_policy"; token: TokenId; policy: Policy }
   | { type: "set_role"; token: TokenId; grant: Grant }
   | { type: "recover"; user: UserId; access: Access }
   | { type: "audit"; token: TokenId; height: number; header: Hash }
-  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
-  | { type: "reverse_part"; token: TokenId; transactions: TransactionId[]; wallets: WalletId[]; amount: Amount; posting?: number | null }
-  | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash };
+  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; loss?: Loss | null }
+  | { type: "reinstate"; token: TokenId; payments: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
+  | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash; lines: ClosingLine[] }
+  | { type: "cancel_claim"; token: TokenId; claim: ClaimId }
+  | { type: "book"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; value_date?: Date | null };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
   ["freeze", c.strict({ token: TokenId, target: FreezeTarget, direction: Direction, until_ms: c.option(c.u64) })],
-  ["unfreeze", c.strict({ token: TokenId, target: FreezeTarget })],
-  ["set_terms", c.strict({ token: TokenId, wallet: WalletId, approved: c.bool, class: c.or(c.u8, 0), credit: c.or(Amount, "0"), floor: c.or(Amount, "0") })],
-  ["reverse", c.strict({ token: TokenId, originals: c.list(TransactionId), trail: c.or(c.list(TransactionId), []) })],
+  ["unfreeze", c.strict({ token: TokenId, target: FreezeTarget, freeze: ActionId })],
+  ["set_terms", c.strict({ token: TokenId, wallet: WalletId, approved: c.bool, class: c.u8, credit: Amount, floor: Amount })],
+  ["reverse", c.strict({ token: TokenId, payments: c.list(PaymentPart), trail: c.or(c.list(PaymentPart), []), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
   ["set_policy", c.strict({ token: TokenId, policy: Policy })],
   ["set_role", c.strict({ token: TokenId, grant: Grant })],
   ["recover", c.strict({ user: UserId, access: Access })],
   ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
-  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
-  ["reverse_part", c.strict({ token: TokenId, transactions: c.list(TransactionId), wallets: c.list(WalletId), amount: Amount, posting: c.option(c.u32) })],
-  ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash })]);
+  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, loss: c.option(Loss) })],
+  ["reinstate", c.strict({ token: TokenId, payments: c.list(PaymentPart), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
+  ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash, lines: c.list(ClosingLine) })],
+  ["cancel_claim", c.strict({ token: TokenId, claim: ClaimId })],
+  ["book", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, value_date: c.option(Date) })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };
@@ -508,6 +541,10 @@ export const SubBlock: c.Codec<SubBlock> = c.struct({ first_partition: c.u16, la
 export type Header = { version: number; chain: ChainId; height: number; parents: Hash[]; time_ms: number; producer: number; transactions: number; transactions_root: Hash; receipts_root: Hash; state_root: Hash; history_root: Hash; membership_hash: Hash; fees: TokenAmount[]; supply: SupplyChange[]; sub_blocks: SubBlock[] };
 export const Header: c.Codec<Header> = c.struct({ version: c.u8, chain: ChainId, height: c.u64, parents: c.list(Hash), time_ms: c.u64, producer: c.u16, transactions: c.u32, transactions_root: Hash, receipts_root: Hash, state_root: Hash, history_root: Hash, membership_hash: Hash, fees: c.list(TokenAmount), supply: c.list(SupplyChange), sub_blocks: c.list(SubBlock) });
 
+/** The digest of a transaction's body, which its author signs. */
+export type TransactionId = Hash;
+export const TransactionId: c.Codec<TransactionId> = Hash;
+
 /** Hash links to a wallet state that a transaction spends and to the transaction that created that state. */
 export type SpentState = { state: Hash; transaction: Hash };
 export const SpentState: c.Codec<SpentState> = c.struct({ state: Hash, transaction: Hash });
@@ -520,26 +557,6 @@ export const TransactionRecord: c.Codec<TransactionRecord> = c.struct({ id: Tran
 export type Receipt = { id: TransactionId; transaction: Hash; result: ResultCode; failed_operation: number | null; rows_root: Hash; rows: number };
 export const Receipt: c.Codec<Receipt> = c.struct({ id: TransactionId, transaction: Hash, result: ResultCode, failed_operation: c.option(c.u32), rows_root: Hash, rows: c.u32 });
 
-/** A version of a user. */
-export type UserRecord = { id: UserId; version: number; access: Access; sponsor: UserId; previous: Hash; transaction: Hash };
-export const UserRecord: c.Codec<UserRecord> = c.struct({ id: UserId, version: c.u64, access: Access, sponsor: UserId, previous: Hash, transaction: Hash });
-
-/** A version of a wallet. */
-export type WalletRecord = { id: WalletId; version: number; owner: UserId; number: bigint; previous: Hash; transaction: Hash; owner_record: Hash };
-export const WalletRecord: c.Codec<WalletRecord> = c.struct({ id: WalletId, version: c.u64, owner: UserId, number: c.wide_u64, previous: Hash, transaction: Hash, owner_record: Hash });
-
-/** A policy change that has been announced but is not in force yet. */
-export type ScheduledPolicy = { policy: Policy; from_ms: number };
-export const ScheduledPolicy: c.Codec<ScheduledPolicy> = c.struct({ policy: Policy, from_ms: c.u64 });
-
-/** The policies of a token. A token with the default charter has none. */
-export type TokenRules = { charter: Policy; policy: Policy; scheduled_policy: ScheduledPolicy | null };
-export const TokenRules: c.Codec<TokenRules> = c.struct({ charter: Policy, policy: Policy, scheduled_policy: c.option(ScheduledPolicy) });
-
-/** A version of a token. */
-export type TokenRecord = { id: TokenId; version: number; symbol: string; name: string; decimals: number; issuer: UserId; issued: Amount; redeemed: Amount; rules: TokenRules | null; previous: Hash; transaction: Hash; issuer_record: Hash };
-export const TokenRecord: c.Codec<TokenRecord> = c.struct({ id: TokenId, version: c.u64, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, rules: c.option(TokenRules), previous: Hash, transaction: Hash, issuer_record: Hash });
-
 /** The optional amounts of a wallet state besides its balance. Omitted if all are zero. */
 export type StateExtra = { reserved: Amount; overdraft: Amount; claims: Amount; day: number; paid_today: Amount };
 export const StateExtra: c.Codec<StateExtra> = c.struct({ reserved: Amount, overdraft: Amount, claims: Amount, day: c.u32, paid_today: Amount });
@@ -548,97 +565,77 @@ export const StateExtra: c.Codec<StateExtra> = c.struct({ reserved: Amount, over
 export type WalletStateRecord = { wallet: WalletId; token: TokenId; version: number; balance: Amount; extra: StateExtra | null; previous: Hash; transaction: Hash; wallet_record: Hash; journal: Hash };
 export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: WalletId, token: TokenId, version: c.u64, balance: Amount, extra: c.option(StateExtra), previous: Hash, transaction: Hash, wallet_record: Hash, journal: Hash });
 
-/** Version and hash links of a record. */
-export type Links = { version: number; previous: Hash; transaction: Hash };
-export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, transaction: Hash });
+/** The rule by which money moved. */
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement" | "booking";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null], ["import", null], ["settlement", null], ["booking", null]);
 
-/** The status of a hold. */
-export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
-export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
+/** The id of a netting among a set of members in one token. Text form `kjn1…`. */
+export type NettingId = string;
+export const NettingId: c.Codec<NettingId> = c.id("kjn");
 
-/** A hold: money that is set aside for a later payment. */
-export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance: Amount; captured: Amount; fee_paid: Amount; counted: Amount; counted_ms: number; changes: number; disputed: boolean };
-export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus, tolerance: Amount, captured: Amount, fee_paid: Amount, counted: Amount, counted_ms: c.u64, changes: c.u8, disputed: c.bool });
+/** An account of the journal, in one token. */
+export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing" | { interbank: { token: TokenId; wallet: WalletId } };
+export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null], ["interbank", c.struct({ token: TokenId, wallet: WalletId })]);
 
-/** A party to an on-ledger bundle. */
-export type BundleParty = { user: UserId; agreed: boolean };
-export const BundleParty: c.Codec<BundleParty> = c.struct({ user: UserId, agreed: c.bool });
+/** The id of a payment order in a business zone. Text form `kjo1…`. */
+export type OrderId = string;
+export const OrderId: c.Codec<OrderId> = c.id("kjo");
 
-/** The status of a bundle. */
-export type BundleStatus = "open" | "done" | "declined";
-export const BundleStatus: c.Codec<BundleStatus> = c.union(["open", null], ["done", null], ["declined", null]);
+/** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
+export type Address = string;
+export const Address: c.Codec<Address> = c.address;
 
-/** An atomic multi-party payment whose approvals are collected on the ledger. */
-export type BundleRecord = { id: BundleId; links: Links; proposer: UserId; parties: BundleParty[]; conditions: Condition[]; legs: Leg[]; expires_ms: number; status: BundleStatus };
-export const BundleRecord: c.Codec<BundleRecord> = c.struct({ id: BundleId, links: Links, proposer: UserId, parties: c.list(BundleParty), conditions: c.list(Condition), legs: c.list(Leg), expires_ms: c.u64, status: BundleStatus });
+/** The id of a bridge to an EVM chain. Text form `kjg1…`. */
+export type BridgeId = string;
+export const BridgeId: c.Codec<BridgeId> = c.id("kjg");
 
-/** One attempt to make a scheduled payment. */
-export type ScheduleAttempt = { due_ms: number; at_ms: number; result: ResultCode };
-export const ScheduleAttempt: c.Codec<ScheduleAttempt> = c.struct({ due_ms: c.u64, at_ms: c.u64, result: ResultCode });
+/** The id of a payment request. Text form `kjr1…`. */
+export type PaymentRequestId = string;
+export const PaymentRequestId: c.Codec<PaymentRequestId> = c.id("kjr");
 
-/** The status of a scheduled payment. */
-export type ScheduleStatus = "active" | "ended" | "stopped" | "cancelled" | "waiting";
-export const ScheduleStatus: c.Codec<ScheduleStatus> = c.union(["active", null], ["ended", null], ["stopped", null], ["cancelled", null], ["waiting", null]);
+/** The days for which interest accrues. Both are included. */
+export type InterestPeriod = { first: Date; last: Date };
+export const InterestPeriod: c.Codec<InterestPeriod> = c.strict({ first: Date, last: Date });
 
-/** A one-off or recurring scheduled payment. */
-export type ScheduleRecord = { id: ScheduleId; links: Links; payer: UserId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every: Recurrence | null; times: number | null; on_insufficient_funds: OnInsufficientFunds; reference: string; date: number; tries: number; failures: number; next_ms: number; paid: number; last_attempt: ScheduleAttempt | null; status: ScheduleStatus };
-export const ScheduleRecord: c.Codec<ScheduleRecord> = c.struct({ id: ScheduleId, links: Links, payer: UserId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.string, date: c.u32, tries: c.u8, failures: c.u8, next_ms: c.u64, paid: c.u32, last_attempt: c.option(ScheduleAttempt), status: ScheduleStatus });
+/** The side of a posting that an account is on. */
+export type Side = "debit" | "credit";
+export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
 
-/** The object that a role applies to. */
-export type Scope = { token: TokenId } | { user: UserId };
-export const Scope: c.Codec<Scope> = c.union(["token", TokenId], ["user", UserId]);
+/** The days for which a posting books interest, with what its reversal needs to free them again. */
+export type AccruedPeriod = { period: InterestPeriod; side: Side; previous: Date | null };
+export const AccruedPeriod: c.Codec<AccruedPeriod> = c.struct({ period: InterestPeriod, side: Side, previous: c.option(Date) });
 
-/** The holders of a role. */
-export type AuthorityRecord = { scope: Scope; role: Role; links: Links; holders: UserId[]; threshold: number; delay_ms: number };
-export const AuthorityRecord: c.Codec<AuthorityRecord> = c.struct({ scope: Scope, role: Role, links: Links, holders: c.list(UserId), threshold: c.u8, delay_ms: c.u64 });
+/** The object that caused a posting. */
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId } | { period: AccruedPeriod };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", AccruedPeriod]);
 
-/** The id of an administrative action. Text form `kja1…`. */
-export type ActionId = string;
-export const ActionId: c.Codec<ActionId> = c.id("kja");
+/** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
+export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null; value_date: Date | null };
+export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item), value_date: c.option(Date) });
 
-/** The status of an administrative action. */
-export type ActionStatus = "proposed" | { waiting: number } | "done" | "rejected";
-export const ActionStatus: c.Codec<ActionStatus> = c.union(["proposed", null], ["waiting", c.u64], ["done", null], ["rejected", null]);
+/** A posting with its number in its transaction. */
+export type NumberedPosting = { number: number; posting: Posting };
+export const NumberedPosting: c.Codec<NumberedPosting> = c.struct({ number: c.u32, posting: Posting });
 
-/** An administrative action with its approvals and outcome, which serves as the audit trail. */
-export type ActionRecord = { id: ActionId; links: Links; action: AdminAction; reason: Reason; maker: UserId; approved_by: UserId[]; rejected_by: UserId | null; expires_ms: number; authority: Hash; token_record: Hash; status: ActionStatus };
-export const ActionRecord: c.Codec<ActionRecord> = c.struct({ id: ActionId, links: Links, action: AdminAction, reason: Reason, maker: UserId, approved_by: c.list(UserId), rejected_by: c.option(UserId), expires_ms: c.u64, authority: Hash, token_record: Hash, status: ActionStatus });
+/** Inclusion proof of a wallet state that a transaction wrote, and so of its postings. */
+export type StateEvidence = { index: number; path: Hash[]; state: WalletStateRecord; postings: NumberedPosting[] };
+export const StateEvidence: c.Codec<StateEvidence> = c.strict({ index: c.u32, path: c.list(Hash), state: WalletStateRecord, postings: c.list(NumberedPosting) });
 
-/** The terms that the approver set for a wallet in one token. */
-export type TermsRecord = { wallet: WalletId; token: TokenId; links: Links; approved: boolean; class: number; credit: Amount; floor: Amount; action: ActionId };
-export const TermsRecord: c.Codec<TermsRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, approved: c.bool, class: c.u8, credit: Amount, floor: Amount, action: ActionId });
+/** Inclusion proof of postings of a transaction, verifiable against its block's header hash. A reversal carries one for each transaction. */
+export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; states: StateEvidence[] };
+export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), states: c.list(StateEvidence) });
 
-/** An active freeze. */
-export type Freeze = { direction: Direction; until_ms: number | null };
-export const Freeze: c.Codec<Freeze> = c.struct({ direction: Direction, until_ms: c.option(c.u64) });
+/** The fraction of a year that a day counts for. */
+export type DayCount = "act_365" | "act_360" | "act_act" | "thirty_e_360";
+export const DayCount: c.Codec<DayCount> = c.union(["act_365", null], ["act_360", null], ["act_act", null], ["thirty_e_360", null]);
 
-/** The freeze status of a target. */
-export type FreezeRecord = { token: TokenId; target: FreezeTarget; links: Links; freeze: Freeze | null; action: ActionId; reason: Reason };
-export const FreezeRecord: c.Codec<FreezeRecord> = c.struct({ token: TokenId, target: FreezeTarget, links: Links, freeze: c.option(Freeze), action: ActionId, reason: Reason });
+/** How interest is rounded to the token's smallest unit. */
+export type Rounding = "down" | "half_up" | "half_even" | "up";
+export const Rounding: c.Codec<Rounding> = c.union(["down", null], ["half_up", null], ["half_even", null], ["up", null]);
 
-/** The part that a transaction played in a reversal. */
-export type ReversalKind = "reversed" | "followed" | "partial";
-export const ReversalKind: c.Codec<ReversalKind> = c.union(["reversed", null], ["followed", null], ["partial", null]);
-
-/** The effect on one wallet of reversing one transaction. */
-export type ReversalMove = { wallet: WalletId; undone: Hash; taken: Amount; given: Amount };
-export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, undone: Hash, taken: Amount, given: Amount });
-
-/** The reversal or clawback of a transaction in one token. There is at most one per transaction and token, and each further reversal of the transaction adds to it. */
-export type ReversalRecord = { original: TransactionId; token: TokenId; links: Links; kind: ReversalKind; original_record: Hash; token_record: Hash; action: ActionId; moves: ReversalMove[] };
-export const ReversalRecord: c.Codec<ReversalRecord> = c.struct({ original: TransactionId, token: TokenId, links: Links, kind: ReversalKind, original_record: Hash, token_record: Hash, action: ActionId, moves: c.list(ReversalMove) });
-
-/** The id of a claim that a reversal left on a wallet. Text form `kjc1…`. */
-export type ClaimId = string;
-export const ClaimId: c.Codec<ClaimId> = c.id("kjc");
-
-/** A debt that a wallet owes after a reversal. */
-export type ClaimRecord = { id: ClaimId; links: Links; token: TokenId; debtor: WalletId; creditor: WalletId; amount: Amount; paid: Amount; action: ActionId };
-export const ClaimRecord: c.Codec<ClaimRecord> = c.struct({ id: ClaimId, links: Links, token: TokenId, debtor: WalletId, creditor: WalletId, amount: Amount, paid: Amount, action: ActionId });
-
-/** A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger. */
-export type AttributeRecord = { user: UserId; name: string; links: Links; commitment: Hash; custodian: UserId; erased_ms: number | null };
-export const AttributeRecord: c.Codec<AttributeRecord> = c.struct({ user: UserId, name: c.string, links: Links, commitment: Hash, custodian: UserId, erased_ms: c.option(c.u64) });
+/** What determines the interest on a series of balances. */
+export type InterestTerms = { period: InterestPeriod; rate_ppm: number; day_count: DayCount; rounding: Rounding };
+export const InterestTerms: c.Codec<InterestTerms> = c.strict({ period: InterestPeriod, rate_ppm: c.u32, day_count: DayCount, rounding: Rounding });
 
 /** The kind of a member. */
 export type MemberKind = "executor" | "witness";
@@ -660,37 +657,67 @@ export const Attestor: c.Codec<Attestor> = c.tagged("kind",
 export type NodeCertificate = { name: string; kind?: MemberKind; vote_key: string; transport_key: string; address: string; api: string; attestor?: Attestor | null };
 export const NodeCertificate: c.Codec<NodeCertificate> = c.strict({ name: c.string, kind: c.or(MemberKind, "executor"), vote_key: c.fixed(32), transport_key: c.fixed(32), address: c.string, api: c.string, attestor: c.option(Attestor) });
 
-/** The status of a member. */
-export type MemberStatus = "voting" | "standby" | "left" | "ejected" | "quarantined" | "removed";
-export const MemberStatus: c.Codec<MemberStatus> = c.union(["voting", null], ["standby", null], ["left", null], ["ejected", null], ["quarantined", null], ["removed", null]);
-
-/** A member and its status. */
-export type Member = { certificate: NodeCertificate; status: MemberStatus; since_epoch: number; reason: string; protocol: number };
-export const Member: c.Codec<Member> = c.struct({ certificate: NodeCertificate, status: MemberStatus, since_epoch: c.u64, reason: c.string, protocol: c.u8 });
-
 /** A binary that nodes may run. */
 export type Measurement = { binary_hash: Hash; note: string };
 export const Measurement: c.Codec<Measurement> = c.strict({ binary_hash: Hash, note: c.string });
-
-/** The fault model of certificates. The genesis fixes it for the life of the ledger. */
-export type FinalityMode = "majority" | "byzantine";
-export const FinalityMode: c.Codec<FinalityMode> = c.union(["majority", null], ["byzantine", null]);
 
 /** A number of members and of the executors among them: those that must sign, or that did. */
 export type Quorum = { signers: number; executors: number };
 export const Quorum: c.Codec<Quorum> = c.strict({ signers: c.u16, executors: c.u16 });
 
-/** The quorum rules of one epoch. `Membership::quorum` applies them. */
-export type QuorumRules = { finality: FinalityMode; floor: Quorum; base?: Quorum | null };
-export const QuorumRules: c.Codec<QuorumRules> = c.strict({ finality: FinalityMode, floor: Quorum, base: c.option(Quorum) });
-
 /** The lock of an upgrade in progress. While it is held, no other upgrade can begin, and neither the allowed binaries nor the protocol version can change. */
 export type UpgradeLock = { binary_hash: Hash; holder: string };
 export const UpgradeLock: c.Codec<UpgradeLock> = c.strict({ binary_hash: Hash, holder: c.string });
 
-/** The membership of one epoch. */
-export type Membership = { epoch: number; links: Links; height: number; members: Member[]; measurements: Measurement[]; rules: QuorumRules; protocol: number; upgrade: UpgradeLock | null };
-export const Membership: c.Codec<Membership> = c.struct({ epoch: c.u64, links: Links, height: c.u64, members: c.list(Member), measurements: c.list(Measurement), rules: QuorumRules, protocol: c.u8, upgrade: c.option(UpgradeLock) });
+/** A membership change that the governors order. */
+export type MembershipChange =
+  | { type: "admit"; certificate: NodeCertificate }
+  | { type: "remove"; member: number; reason: string }
+  | { type: "readmit"; member: number; reason: string }
+  | { type: "allow"; measurement: Measurement }
+  | { type: "disallow"; binary_hash: Hash }
+  | { type: "set_floor"; floor?: Quorum | null; reason: string }
+  | { type: "begin_upgrade"; lock: UpgradeLock }
+  | { type: "end_upgrade"; lock: UpgradeLock }
+  | { type: "activate_protocol"; version: number };
+export const MembershipChange: c.Codec<MembershipChange> = c.tagged("type",
+  ["admit", c.strict({ certificate: NodeCertificate })],
+  ["remove", c.strict({ member: c.u16, reason: c.string })],
+  ["readmit", c.strict({ member: c.u16, reason: c.string })],
+  ["allow", c.strict({ measurement: Measurement })],
+  ["disallow", c.strict({ binary_hash: Hash })],
+  ["set_floor", c.strict({ floor: c.option(Quorum), reason: c.string })],
+  ["begin_upgrade", c.strict({ lock: UpgradeLock })],
+  ["end_upgrade", c.strict({ lock: UpgradeLock })],
+  ["activate_protocol", c.strict({ version: c.u8 })]);
+
+/** A voter's signature over a header, with its response to the block's integrity challenge. */
+export type Vote = { voter: number; answer: Hash; signature: string };
+export const Vote: c.Codec<Vote> = c.struct({ voter: c.u16, answer: Hash, signature: c.fixed(64) });
+
+/** A quorum certificate: enough votes for one header to make its block final. */
+export type Certificate = { epoch: number; votes: Vote[] };
+export const Certificate: c.Codec<Certificate> = c.struct({ epoch: c.u64, votes: c.list(Vote) });
+
+/** A status change that members request for themselves or for others. The ledger verifies their signatures. */
+export type Notice =
+  | { type: "leave"; member: number }
+  | { type: "rejoin"; member: number }
+  | { type: "eject"; members: number[] }
+  | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate }
+  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string }
+  | { type: "support"; member: number; protocol: number };
+export const Notice: c.Codec<Notice> = c.tagged("type",
+  ["leave", c.strict({ member: c.u16 })],
+  ["rejoin", c.strict({ member: c.u16 })],
+  ["eject", c.strict({ members: c.list(c.u16) })],
+  ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })],
+  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })],
+  ["support", c.strict({ member: c.u16, protocol: c.u8 })]);
+
+/** A member's signature on a notice. */
+export type NoticeSignature = { member: number; signature: string };
+export const NoticeSignature: c.Codec<NoticeSignature> = c.strict({ member: c.u16, signature: c.fixed(64) });
 
 /** The declared precision and scale of a `numeric`. */
 export type NumericBounds = { precision: number; scale: number };
@@ -808,6 +835,448 @@ export const RelationKind: c.Codec<RelationKind> = c.union(["table", Definition]
 export type TableGrant = { to?: UserId | null; rights: number };
 export const TableGrant: c.Codec<TableGrant> = c.strict({ to: c.option(UserId), rights: c.u8 });
 
+/** The schema change of a `define` operation. */
+export type RelationChange = { create: { schema: string; name: string; kind: RelationKind } } | { redefine: { kind: RelationKind } } | { set_grants: { grants: TableGrant[] } } | { rename: { schema: string; name: string } } | { set_owner: { owner: UserId } } | { set_comment: { comment?: string | null } } | "drop";
+export const RelationChange: c.Codec<RelationChange> = c.union(["create", c.strict({ schema: c.string, name: c.string, kind: RelationKind })], ["redefine", c.strict({ kind: RelationKind })], ["set_grants", c.strict({ grants: c.list(TableGrant) })], ["rename", c.strict({ schema: c.string, name: c.string })], ["set_owner", c.strict({ owner: UserId })], ["set_comment", c.strict({ comment: c.option(c.string) })], ["drop", null]);
+
+/** A change to one row. For optimistic concurrency control, `expected` is the hash of the row's record before the transaction, or zero if the row was absent or deleted. */
+export type RowChange = { insert: { values: Value[] } } | { update: { key: RowKey; expected: Hash; values: Value[] } } | { delete: { key: RowKey; expected: Hash } };
+export const RowChange: c.Codec<RowChange> = c.union(["insert", c.strict({ values: c.list(Value) })], ["update", c.strict({ key: RowKey, expected: Hash, values: c.list(Value) })], ["delete", c.strict({ key: RowKey, expected: Hash })]);
+
+/** A member of a netting. Its index in the member list is its number. */
+export type NettingMember = { user: UserId; key: PublicKey; agreement_key: string };
+export const NettingMember: c.Codec<NettingMember> = c.strict({ user: UserId, key: PublicKey, agreement_key: c.fixed(32) });
+
+/** The time limits of a round's phases, in milliseconds. */
+export type NettingTimeouts = { gathering_ms: number; proving_ms: number; round_ms: number };
+export const NettingTimeouts: c.Codec<NettingTimeouts> = c.strict({ gathering_ms: c.u64, proving_ms: c.u64, round_ms: c.u64 });
+
+/** Something of which a user may hold only a limited amount. */
+export type Resource = "users" | "wallets" | "tokens" | "attributes" | "schedules" | "pending_payments" | "bundles" | "proposals" | "relations" | "storage_bytes" | "log_bytes";
+export const Resource: c.Codec<Resource> = c.union(["users", null], ["wallets", null], ["tokens", null], ["attributes", null], ["schedules", null], ["pending_payments", null], ["bundles", null], ["proposals", null], ["relations", null], ["storage_bytes", null], ["log_bytes", null]);
+
+/** An inclusive range of byte strings. JSON form of the bounds: hexadecimal digits. */
+export type ByteRange = { from: string; to: string };
+export const ByteRange: c.Codec<ByteRange> = c.strict({ from: c.bytes, to: c.bytes });
+
+/** A set of rows of one table, given by ranges of their keys or of their values. */
+export type RowSelection = { columns?: number[]; ranges: ByteRange[] };
+export const RowSelection: c.Codec<RowSelection> = c.strict({ columns: c.or(c.list(c.u16), []), ranges: c.list(ByteRange) });
+
+/** A relation to lease, or to create under a lease. */
+export type LeaseRequest = { relation: RelationId; expected: Hash; name?: [string, string] | null; kind?: RelationKind | null };
+export const LeaseRequest: c.Codec<LeaseRequest> = c.strict({ relation: RelationId, expected: Hash, name: c.option(c.tuple(c.string, c.string)), kind: c.option(RelationKind) });
+
+/** The step of a `stage` operation. After the first, `lease` is the id of the transaction that began the lease, and `relation` is one of its relations. */
+export type StagingStep = { begin: { relations: LeaseRequest[] } } | { write: { lease: TransactionId; relation: RelationId; changes: RowChange[] } } | { validate: { lease: TransactionId; relation: RelationId } } | { publish: { lease: TransactionId; relation: RelationId } } | { abort: { lease: TransactionId; relation: RelationId } };
+export const StagingStep: c.Codec<StagingStep> = c.union(["begin", c.strict({ relations: c.list(LeaseRequest) })], ["write", c.strict({ lease: TransactionId, relation: RelationId, changes: c.list(RowChange) })], ["validate", c.strict({ lease: TransactionId, relation: RelationId })], ["publish", c.strict({ lease: TransactionId, relation: RelationId })], ["abort", c.strict({ lease: TransactionId, relation: RelationId })]);
+
+/** The target of a `label` operation. */
+export type LabelTarget = { user: UserId } | { wallet: WalletId } | { operation: number };
+export const LabelTarget: c.Codec<LabelTarget> = c.union(["user", UserId], ["wallet", WalletId], ["operation", c.u32]);
+
+/** The point from which a client follows its peer, and what it demands of each certificate. */
+export type ClientTrust = { epoch: number; membership: Hash; height: number; required: Quorum; trusting_period_ms: number };
+export const ClientTrust: c.Codec<ClientTrust> = c.strict({ epoch: c.u64, membership: Hash, height: c.u64, required: Quorum, trusting_period_ms: c.u64 });
+
+/** The id of the light client that one zone keeps of another. Text form `kjz1…`. */
+export type ClientId = string;
+export const ClientId: c.Codec<ClientId> = c.id("kjz");
+
+/** Identifies a binding within its zone. */
+export type BindingId = { owner: UserId; token: TokenId };
+export const BindingId: c.Codec<BindingId> = c.strict({ owner: UserId, token: TokenId });
+
+/** The receiver of an order, by its id in the financial zone. */
+export type Payee = { user: UserId } | { wallet: WalletId };
+export const Payee: c.Codec<Payee> = c.union(["user", UserId], ["wallet", WalletId]);
+
+/** An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone. */
+export type ZoneOperation =
+  | { type: "allow"; client: ClientId; token: TokenId; allowed: boolean }
+  | { type: "bind"; client: ClientId; token: TokenId; home: WalletId }
+  | { type: "charge"; client: ClientId; token: TokenId; owner: UserId; amount: Amount }
+  | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount?: Amount | null }
+  | { type: "sync"; client: ClientId; bindings: BindingId[] }
+  | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
+  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
+  | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId }
+  | { type: "allow_contracts"; client: ClientId; token: TokenId; custodian: WalletId; contracts_max: number };
+export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
+  ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
+  ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
+  ["charge", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: Amount })],
+  ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: c.option(Amount) })],
+  ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
+  ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
+  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
+  ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })],
+  ["allow_contracts", c.strict({ client: ClientId, token: TokenId, custodian: WalletId, contracts_max: c.u32 })]);
+
+/** An operation on contracts. */
+export type ContractOperation =
+  | { type: "deploy"; from: WalletId; code: string }
+  | { type: "call"; from: WalletId; to: Address; input: string }
+  | { type: "register"; address: Address }
+  | { type: "ethereum"; sender: Address; raw: string };
+export const ContractOperation: c.Codec<ContractOperation> = c.tagged("type",
+  ["deploy", c.strict({ from: WalletId, code: c.bytes })],
+  ["call", c.strict({ from: WalletId, to: Address, input: c.bytes })],
+  ["register", c.strict({ address: Address })],
+  ["ethereum", c.strict({ sender: Address, raw: c.bytes })]);
+
+/** Those whom a bridge trusts to say what happened on the other side. */
+export type BridgeSigners = { addresses: Address[]; threshold: number };
+export const BridgeSigners: c.Codec<BridgeSigners> = c.strict({ addresses: c.list(Address), threshold: c.u8 });
+
+/** The limits of one token on one bridge. */
+export type BridgeLimits = { daily: Amount; minimum?: Amount };
+export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily: Amount, minimum: c.or(Amount, "0") });
+
+/** A final block of a foreign chain. */
+export type ForeignBlock = { number: number; hash: Hash; state_root: Hash; time_s: number };
+export const ForeignBlock: c.Codec<ForeignBlock> = c.struct({ number: c.u64, hash: Hash, state_root: Hash, time_s: c.u64 });
+
+/** An operation on a bridge. */
+export type BridgeOperation =
+  | { type: "register"; name: string; chain_id: number; contract: Address; signers: BridgeSigners }
+  | { type: "set_signers"; bridge: BridgeId; signers: BridgeSigners }
+  | { type: "allow"; bridge: BridgeId; token: TokenId; limits: BridgeLimits }
+  | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits; policy: Policy; grants?: Grant[] }
+  | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount: Amount; timeout_s: number }
+  | { type: "relay"; bridge: BridgeId; batch: string; signatures: string }
+  | { type: "halt"; bridge: BridgeId }
+  | { type: "rewind"; bridge: BridgeId; received: number; finished: number }
+  | { type: "resume"; bridge: BridgeId; head: ForeignBlock }
+  | { type: "cover"; bridge: BridgeId; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "claim"; bridge: BridgeId; sequence: number };
+export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
+  ["register", c.strict({ name: c.string, chain_id: c.u64, contract: Address, signers: BridgeSigners })],
+  ["set_signers", c.strict({ bridge: BridgeId, signers: BridgeSigners })],
+  ["allow", c.strict({ bridge: BridgeId, token: TokenId, limits: BridgeLimits })],
+  ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits, policy: Policy, grants: c.or(c.list(Grant), []) })],
+  ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount: Amount, timeout_s: c.u32 })],
+  ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })],
+  ["halt", c.strict({ bridge: BridgeId })],
+  ["rewind", c.strict({ bridge: BridgeId, received: c.u64, finished: c.u64 })],
+  ["resume", c.strict({ bridge: BridgeId, head: ForeignBlock })],
+  ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount: Amount })],
+  ["claim", c.strict({ bridge: BridgeId, sequence: c.u64 })]);
+
+/** How much of a split one payee receives. */
+export type Portion = { amount: Amount } | { share: { numerator: number; denominator: number } } | "remainder";
+export const Portion: c.Codec<Portion> = c.union(["amount", Amount], ["share", c.strict({ numerator: c.u32, denominator: c.u32 })], ["remainder", null]);
+
+/** A payee of a split. */
+export type SplitPart = { to: WalletId; portion: Portion };
+export const SplitPart: c.Codec<SplitPart> = c.strict({ to: WalletId, portion: Portion });
+
+/** An entry of a wallet in the ledger from which it is moved in. */
+export type ImportedEntry = { date: Date; side: Side; amount: Amount; reference?: string };
+export const ImportedEntry: c.Codec<ImportedEntry> = c.strict({ date: Date, side: Side, amount: Amount, reference: c.or(c.string, "") });
+
+/** How one bank pays what it owes another. */
+export type SettlementMode = "immediate" | "netting" | { confidential: NettingId };
+export const SettlementMode: c.Codec<SettlementMode> = c.union(["immediate", null], ["netting", null], ["confidential", NettingId]);
+
+/** What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode. */
+export type InterbankTerms = { enabled: boolean; limit: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
+export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
+
+/** One operation of a transaction. */
+export type Operation =
+  | { type: "create_user"; access: Access; number: bigint }
+  | { type: "create_wallet"; owner: UserId; number: bigint }
+  | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy: Policy; grants?: Grant[] }
+  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "rotate_keys"; user: UserId; access: Access }
+  | { type: "parties"; users: UserId[] }
+  | { type: "require"; condition: Condition }
+  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance?: Amount }
+  | { type: "post"; pending: PendingId; amount?: Amount | null; keep_rest?: boolean }
+  | { type: "void"; pending: PendingId }
+  | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
+  | { type: "agree_bundle"; bundle: BundleId }
+  | { type: "decline_bundle"; bundle: BundleId }
+  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
+  | { type: "cancel_schedule"; schedule: ScheduleId }
+  | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
+  | { type: "erase_attribute"; user: UserId; name: string }
+  | { type: "set_guardians"; grant: Grant; delay_ms: number }
+  | { type: "action"; request: ActionRequest; evidence?: ReversalEvidence[] }
+  | { type: "approve_action"; action: ActionId; evidence?: ReversalEvidence[] }
+  | { type: "reject_action"; action: ActionId }
+  | { type: "finish_action"; action: ActionId }
+  | { type: "settle_claim"; claim: ClaimId }
+  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount: Amount; height: number }
+  | { type: "expire_pending"; pending: PendingId }
+  | { type: "run_schedule"; schedule: ScheduleId; version: number }
+  | { type: "change_membership"; change: MembershipChange }
+  | { type: "apply_notice"; notice: Notice; signatures: NoticeSignature[] }
+  | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
+  | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
+  | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
+  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount: Amount }
+  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount: Amount; proof: string }
+  | { type: "open_netting_round"; netting: NettingId; member: number }
+  | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
+  | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
+  | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
+  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount?: Amount | null }
+  | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
+  | { type: "suspend_user"; user: UserId; reason: Reason }
+  | { type: "resume_user"; user: UserId; reason: Reason }
+  | { type: "cancel_schedules"; payer: UserId }
+  | { type: "purge_relation"; relation: RelationId; version: number }
+  | { type: "require_unchanged"; relation: RelationId; height: number; rows: RowSelection[] }
+  | { type: "stage"; step: StagingStep }
+  | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
+  | { type: "close_wallet"; wallet: WalletId }
+  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string }
+  | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
+  | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
+  | { type: "relay_packets"; client: ClientId; evidence: string }
+  | { type: "report_misbehaviour"; client: ClientId; evidence: string }
+  | { type: "zone"; operation: ZoneOperation }
+  | { type: "contract"; operation: ContractOperation }
+  | { type: "bridge"; operation: BridgeOperation }
+  | { type: "revoke_authority"; user: UserId }
+  | { type: "wind_down_netting"; netting: NettingId }
+  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null }
+  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount: Amount }
+  | { type: "decrease_hold"; pending: PendingId; amount: Amount }
+  | { type: "extend_hold"; pending: PendingId; expires_ms: number }
+  | { type: "split"; token: TokenId; from: WalletId; amount?: Amount | null; parts: SplitPart[]; reference?: string }
+  | { type: "request_payment"; token: TokenId; to: WalletId; amount: Amount; expires_ms: number; reference?: string }
+  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
+  | { type: "cancel_request"; request: PaymentRequestId }
+  | { type: "expire_request"; request: PaymentRequestId }
+  | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
+  | { type: "define_category"; token: TokenId; category: string; normal_side: Side }
+  | { type: "classify"; token: TokenId; wallet: WalletId; category: string; since?: Date | null }
+  | { type: "value_date"; date: Date }
+  | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[]; import?: number }
+  | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
+  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
+  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled: Amount };
+export const Operation: c.Codec<Operation> = c.tagged("type",
+  ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
+  ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
+  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: Policy, grants: c.or(c.list(Grant), []) })],
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
+  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["rotate_keys", c.strict({ user: UserId, access: Access })],
+  ["parties", c.strict({ users: c.list(UserId) })],
+  ["require", c.strict({ condition: Condition })],
+  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance: c.or(Amount, "0") })],
+  ["post", c.strict({ pending: PendingId, amount: c.option(Amount), keep_rest: c.or(c.bool, false) })],
+  ["void", c.strict({ pending: PendingId })],
+  ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
+  ["agree_bundle", c.strict({ bundle: BundleId })],
+  ["decline_bundle", c.strict({ bundle: BundleId })],
+  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
+  ["cancel_schedule", c.strict({ schedule: ScheduleId })],
+  ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
+  ["erase_attribute", c.strict({ user: UserId, name: c.string })],
+  ["set_guardians", c.strict({ grant: Grant, delay_ms: c.u64 })],
+  ["action", c.strict({ request: ActionRequest, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["approve_action", c.strict({ action: ActionId, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["reject_action", c.strict({ action: ActionId })],
+  ["finish_action", c.strict({ action: ActionId })],
+  ["settle_claim", c.strict({ claim: ClaimId })],
+  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount: Amount, height: c.u64 })],
+  ["expire_pending", c.strict({ pending: PendingId })],
+  ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
+  ["change_membership", c.strict({ change: MembershipChange })],
+  ["apply_notice", c.strict({ notice: Notice, signatures: c.list(NoticeSignature) })],
+  ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
+  ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
+  ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
+  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount: Amount })],
+  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount: Amount, proof: c.bytes })],
+  ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
+  ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
+  ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
+  ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
+  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount: c.option(Amount) })],
+  ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
+  ["suspend_user", c.strict({ user: UserId, reason: Reason })],
+  ["resume_user", c.strict({ user: UserId, reason: Reason })],
+  ["cancel_schedules", c.strict({ payer: UserId })],
+  ["purge_relation", c.strict({ relation: RelationId, version: c.u64 })],
+  ["require_unchanged", c.strict({ relation: RelationId, height: c.u64, rows: c.list(RowSelection) })],
+  ["stage", c.strict({ step: StagingStep })],
+  ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
+  ["close_wallet", c.strict({ wallet: WalletId })],
+  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
+  ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
+  ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
+  ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["zone", c.strict({ operation: ZoneOperation })],
+  ["contract", c.strict({ operation: ContractOperation })],
+  ["bridge", c.strict({ operation: BridgeOperation })],
+  ["revoke_authority", c.strict({ user: UserId })],
+  ["wind_down_netting", c.strict({ netting: NettingId })],
+  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })],
+  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount: Amount })],
+  ["decrease_hold", c.strict({ pending: PendingId, amount: Amount })],
+  ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
+  ["split", c.strict({ token: TokenId, from: WalletId, amount: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
+  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
+  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
+  ["cancel_request", c.strict({ request: PaymentRequestId })],
+  ["expire_request", c.strict({ request: PaymentRequestId })],
+  ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
+  ["define_category", c.strict({ token: TokenId, category: c.string, normal_side: Side })],
+  ["classify", c.strict({ token: TokenId, wallet: WalletId, category: c.string, since: c.option(Date) })],
+  ["value_date", c.strict({ date: Date })],
+  ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry), import: c.or(c.u64, 0) })],
+  ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
+  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
+  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled: Amount })]);
+
+/** The signed part of a transaction. */
+export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
+export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
+
+/** What a passkey has signed, and its public key. */
+export type Assertion = { point: string; authenticator_data: string; client_data: string };
+export const Assertion: c.Codec<Assertion> = c.strict({ point: c.fixed(33), authenticator_data: c.bytes, client_data: c.bytes });
+
+/** A signature over a transaction id by the key at index `key` of the author's `Access`. */
+export type KeySignature = { key: number; assertion: Assertion | null; signature: string };
+export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, assertion: c.option(Assertion), signature: c.fixed(64) });
+
+/** A body with its author's signatures. */
+export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
+export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
+
+/** A version of a user. */
+export type UserRecord = { id: UserId; version: number; access: Access; sponsor: UserId; previous: Hash; transaction: Hash };
+export const UserRecord: c.Codec<UserRecord> = c.struct({ id: UserId, version: c.u64, access: Access, sponsor: UserId, previous: Hash, transaction: Hash });
+
+/** A version of a wallet. */
+export type WalletRecord = { id: WalletId; version: number; owner: UserId; number: bigint; previous: Hash; transaction: Hash; owner_record: Hash };
+export const WalletRecord: c.Codec<WalletRecord> = c.struct({ id: WalletId, version: c.u64, owner: UserId, number: c.wide_u64, previous: Hash, transaction: Hash, owner_record: Hash });
+
+/** A policy change that has been announced but is not in force yet. */
+export type ScheduledPolicy = { policy: Policy; from_ms: number };
+export const ScheduledPolicy: c.Codec<ScheduledPolicy> = c.struct({ policy: Policy, from_ms: c.u64 });
+
+/** The policies of a token. A token with the default charter has none. */
+export type TokenRules = { charter: Policy; policy: Policy; scheduled_policy: ScheduledPolicy | null; credit: Amount; credit_peak: Amount };
+export const TokenRules: c.Codec<TokenRules> = c.struct({ charter: Policy, policy: Policy, scheduled_policy: c.option(ScheduledPolicy), credit: Amount, credit_peak: Amount });
+
+/** A version of a token. */
+export type TokenRecord = { id: TokenId; version: number; symbol: string; name: string; decimals: number; issuer: UserId; issued: Amount; redeemed: Amount; rules: TokenRules | null; previous: Hash; transaction: Hash; issuer_record: Hash };
+export const TokenRecord: c.Codec<TokenRecord> = c.struct({ id: TokenId, version: c.u64, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, rules: c.option(TokenRules), previous: Hash, transaction: Hash, issuer_record: Hash });
+
+/** Version and hash links of a record. */
+export type Links = { version: number; previous: Hash; transaction: Hash };
+export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, transaction: Hash });
+
+/** The status of a hold. */
+export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
+export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
+
+/** A hold: money that is set aside for a later payment. */
+export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance: Amount; captured: Amount; fee_paid: Amount; counted: Amount; counted_ms: number; changes: number; disputed: boolean; taken: Amount };
+export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus, tolerance: Amount, captured: Amount, fee_paid: Amount, counted: Amount, counted_ms: c.u64, changes: c.u8, disputed: c.bool, taken: Amount });
+
+/** A party to an on-ledger bundle. */
+export type BundleParty = { user: UserId; agreed: boolean };
+export const BundleParty: c.Codec<BundleParty> = c.struct({ user: UserId, agreed: c.bool });
+
+/** The status of a bundle. */
+export type BundleStatus = "open" | "done" | "declined" | "expired";
+export const BundleStatus: c.Codec<BundleStatus> = c.union(["open", null], ["done", null], ["declined", null], ["expired", null]);
+
+/** An atomic multi-party payment whose approvals are collected on the ledger. */
+export type BundleRecord = { id: BundleId; links: Links; proposer: UserId; parties: BundleParty[]; conditions: Condition[]; legs: Leg[]; expires_ms: number; status: BundleStatus };
+export const BundleRecord: c.Codec<BundleRecord> = c.struct({ id: BundleId, links: Links, proposer: UserId, parties: c.list(BundleParty), conditions: c.list(Condition), legs: c.list(Leg), expires_ms: c.u64, status: BundleStatus });
+
+/** One attempt to make a scheduled payment. */
+export type ScheduleAttempt = { due_ms: number; at_ms: number; result: ResultCode };
+export const ScheduleAttempt: c.Codec<ScheduleAttempt> = c.struct({ due_ms: c.u64, at_ms: c.u64, result: ResultCode });
+
+/** The status of a scheduled payment. */
+export type ScheduleStatus = "active" | "ended" | "stopped" | "cancelled" | "waiting";
+export const ScheduleStatus: c.Codec<ScheduleStatus> = c.union(["active", null], ["ended", null], ["stopped", null], ["cancelled", null], ["waiting", null]);
+
+/** A one-off or recurring scheduled payment. */
+export type ScheduleRecord = { id: ScheduleId; links: Links; payer: UserId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every: Recurrence | null; times: number | null; on_insufficient_funds: OnInsufficientFunds; reference: string; date: number; tries: number; failures: number; next_ms: number; paid: number; last_attempt: ScheduleAttempt | null; status: ScheduleStatus };
+export const ScheduleRecord: c.Codec<ScheduleRecord> = c.struct({ id: ScheduleId, links: Links, payer: UserId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.string, date: c.u32, tries: c.u8, failures: c.u8, next_ms: c.u64, paid: c.u32, last_attempt: c.option(ScheduleAttempt), status: ScheduleStatus });
+
+/** The object that a role applies to. */
+export type Scope = { token: TokenId } | { user: UserId };
+export const Scope: c.Codec<Scope> = c.union(["token", TokenId], ["user", UserId]);
+
+/** The holders of a role. */
+export type AuthorityRecord = { scope: Scope; role: Role; links: Links; holders: UserId[]; threshold: number; delay_ms: number };
+export const AuthorityRecord: c.Codec<AuthorityRecord> = c.struct({ scope: Scope, role: Role, links: Links, holders: c.list(UserId), threshold: c.u8, delay_ms: c.u64 });
+
+/** The status of an administrative action. */
+export type ActionStatus = "proposed" | { waiting: number } | "done" | "rejected" | "expired";
+export const ActionStatus: c.Codec<ActionStatus> = c.union(["proposed", null], ["waiting", c.u64], ["done", null], ["rejected", null], ["expired", null]);
+
+/** An administrative action with its approvals and outcome, which serves as the audit trail. */
+export type ActionRecord = { id: ActionId; links: Links; action: AdminAction; reason: Reason; maker: UserId; approved_by: UserId[]; rejected_by: UserId | null; expires_ms: number; authority: Hash; token_record: Hash; replaces: Hash; status: ActionStatus };
+export const ActionRecord: c.Codec<ActionRecord> = c.struct({ id: ActionId, links: Links, action: AdminAction, reason: Reason, maker: UserId, approved_by: c.list(UserId), rejected_by: c.option(UserId), expires_ms: c.u64, authority: Hash, token_record: Hash, replaces: Hash, status: ActionStatus });
+
+/** The terms that the approver set for a wallet in one token. */
+export type TermsRecord = { wallet: WalletId; token: TokenId; links: Links; approved: boolean; class: number; credit: Amount; floor: Amount; action: ActionId };
+export const TermsRecord: c.Codec<TermsRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, approved: c.bool, class: c.u8, credit: Amount, floor: Amount, action: ActionId });
+
+/** One freeze. It ends only when it is lifted or expires. */
+export type Freeze = { action: ActionId; direction: Direction; until_ms: number | null };
+export const Freeze: c.Codec<Freeze> = c.struct({ action: ActionId, direction: Direction, until_ms: c.option(c.u64) });
+
+/** The freezes of a target. The target can read and prove this row, so it holds no reason. */
+export type FreezeRecord = { token: TokenId; target: FreezeTarget; links: Links; freezes: Freeze[]; action: ActionId };
+export const FreezeRecord: c.Codec<FreezeRecord> = c.struct({ token: TokenId, target: FreezeTarget, links: Links, freezes: c.list(Freeze), action: ActionId });
+
+/** The effect on one wallet of reversing one transaction. */
+export type ReversalMove = { wallet: WalletId; taken: Amount; given: Amount };
+export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, taken: Amount, given: Amount });
+
+/** The link from a transaction to the action that reversed payments of it in one token, for proofs. No rule reads it: what has gone back of a payment is in its `RefundRecord`. */
+export type ReversalRecord = { original: TransactionId; token: TokenId; links: Links; original_record: Hash; token_record: Hash; action: ActionId; moves: ReversalMove[] };
+export const ReversalRecord: c.Codec<ReversalRecord> = c.struct({ original: TransactionId, token: TokenId, links: Links, original_record: Hash, token_record: Hash, action: ActionId, moves: c.list(ReversalMove) });
+
+/** A debt that a wallet owes after a reversal. */
+export type ClaimRecord = { id: ClaimId; links: Links; token: TokenId; debtor: WalletId; creditor: WalletId; amount: Amount; paid: Amount; action: ActionId; cancelled: Amount; payment: PaymentId | null };
+export const ClaimRecord: c.Codec<ClaimRecord> = c.struct({ id: ClaimId, links: Links, token: TokenId, debtor: WalletId, creditor: WalletId, amount: Amount, paid: Amount, action: ActionId, cancelled: Amount, payment: c.option(PaymentId) });
+
+/** A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger. */
+export type AttributeRecord = { user: UserId; name: string; links: Links; commitment: Hash; custodian: UserId; erased_ms: number | null };
+export const AttributeRecord: c.Codec<AttributeRecord> = c.struct({ user: UserId, name: c.string, links: Links, commitment: Hash, custodian: UserId, erased_ms: c.option(c.u64) });
+
+/** The status of a member. */
+export type MemberStatus = "voting" | "standby" | "left" | "ejected" | "quarantined" | "removed";
+export const MemberStatus: c.Codec<MemberStatus> = c.union(["voting", null], ["standby", null], ["left", null], ["ejected", null], ["quarantined", null], ["removed", null]);
+
+/** A member and its status. */
+export type Member = { certificate: NodeCertificate; status: MemberStatus; since_epoch: number; reason: string; protocol: number };
+export const Member: c.Codec<Member> = c.struct({ certificate: NodeCertificate, status: MemberStatus, since_epoch: c.u64, reason: c.string, protocol: c.u8 });
+
+/** The fault model of certificates. The genesis fixes it for the life of the ledger. */
+export type FinalityMode = "majority" | "byzantine";
+export const FinalityMode: c.Codec<FinalityMode> = c.union(["majority", null], ["byzantine", null]);
+
+/** The quorum rules of one epoch. `Membership::quorum` applies them. */
+export type QuorumRules = { finality: FinalityMode; floor: Quorum; base: Quorum | null };
+export const QuorumRules: c.Codec<QuorumRules> = c.strict({ finality: FinalityMode, floor: Quorum, base: c.option(Quorum) });
+
+/** The membership of one epoch. */
+export type Membership = { epoch: number; links: Links; height: number; members: Member[]; measurements: Measurement[]; rules: QuorumRules; protocol: number; upgrade: UpgradeLock | null };
+export const Membership: c.Codec<Membership> = c.struct({ epoch: c.u64, links: Links, height: c.u64, members: c.list(Member), measurements: c.list(Measurement), rules: QuorumRules, protocol: c.u8, upgrade: c.option(UpgradeLock) });
+
 /** The progress of a lease in one relation. */
 export type LeaseState = "writing" | { indexing: RowKey } | { checking: RowKey } | "checked" | "published" | "aborted";
 export const LeaseState: c.Codec<LeaseState> = c.union(["writing", null], ["indexing", RowKey], ["checking", RowKey], ["checked", null], ["published", null], ["aborted", null]);
@@ -836,21 +1305,9 @@ export const RowOrigin: c.Codec<RowOrigin> = c.union(["direct", null], ["staged"
 export type RowRecord = { relation: RelationId; key: RowKey; links: Links; writer: UserId; values: Value[] | null; references: Hash[]; origin: RowOrigin };
 export const RowRecord: c.Codec<RowRecord> = c.struct({ relation: RelationId, key: RowKey, links: Links, writer: UserId, values: c.option(c.list(Value)), references: c.list(Hash), origin: RowOrigin });
 
-/** The id of a netting among a set of members in one token. Text form `kjn1…`. */
-export type NettingId = string;
-export const NettingId: c.Codec<NettingId> = c.id("kjn");
-
-/** The time limits of a round's phases, in milliseconds. */
-export type NettingTimeouts = { gathering_ms: number; proving_ms: number; round_ms: number };
-export const NettingTimeouts: c.Codec<NettingTimeouts> = c.strict({ gathering_ms: c.u64, proving_ms: c.u64, round_ms: c.u64 });
-
 /** A netting and its latest round. */
 export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash; excluded: number[]; wound_down_ms: number | null };
 export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash, excluded: c.list(c.u16), wound_down_ms: c.option(c.u64) });
-
-/** A member of a netting. Its index in the member list is its number. */
-export type NettingMember = { user: UserId; key: PublicKey; agreement_key: string };
-export const NettingMember: c.Codec<NettingMember> = c.strict({ user: UserId, key: PublicKey, agreement_key: c.fixed(32) });
 
 /** A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits. */
 export type Commitment = string;
@@ -876,10 +1333,6 @@ export const NettingLimit: c.Codec<NettingLimit> = c.struct({ token: TokenId, fr
 export type Quotas = { users: number; wallets: number; tokens: number; attributes: number; schedules: number; pending_payments: number; bundles: number; proposals: number; relations: number; storage_bytes: number; log_bytes: number };
 export const Quotas: c.Codec<Quotas> = c.strict({ users: c.u64, wallets: c.u64, tokens: c.u64, attributes: c.u64, schedules: c.u64, pending_payments: c.u64, bundles: c.u64, proposals: c.u64, relations: c.u64, storage_bytes: c.u64, log_bytes: c.u64 });
 
-/** Something of which a user may hold only a limited amount. */
-export type Resource = "users" | "wallets" | "tokens" | "attributes" | "schedules" | "pending_payments" | "bundles" | "proposals" | "relations" | "storage_bytes" | "log_bytes";
-export const Resource: c.Codec<Resource> = c.union(["users", null], ["wallets", null], ["tokens", null], ["attributes", null], ["schedules", null], ["pending_payments", null], ["bundles", null], ["proposals", null], ["relations", null], ["storage_bytes", null], ["log_bytes", null]);
-
 /** A limit that an operator set for one user in place of the genesis default. */
 export type QuotaOverride = { resource: Resource; limit: number };
 export const QuotaOverride: c.Codec<QuotaOverride> = c.struct({ resource: Resource, limit: c.u64 });
@@ -904,25 +1357,13 @@ export const LabelRecord: c.Codec<LabelRecord> = c.struct({ subject: LabelSubjec
 export type ExternalIdRecord = { namespace: UserId; external_id: string; links: Links; subject: LabelSubject };
 export const ExternalIdRecord: c.Codec<ExternalIdRecord> = c.struct({ namespace: UserId, external_id: c.string, links: Links, subject: LabelSubject });
 
-/** The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`. */
-export type PaymentId = string;
-export const PaymentId: c.Codec<PaymentId> = c.paymentId;
-
-/** What refunds and partial reversals have returned of one payment. A payment without either has no such record. */
-export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount; reversed: Amount };
-export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount, reversed: Amount });
+/** All that has gone back of one payment, or of another posting such as a fee. One of which nothing ever went back has no such record. */
+export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount; reversed: Amount; seized: Amount; unrecovered: Amount; claims: ClaimId[] };
+export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount, reversed: Amount, seized: Amount, unrecovered: Amount, claims: c.list(ClaimId) });
 
 /** The closure of a wallet. A wallet that was never closed has no such record. */
 export type ClosureRecord = { wallet: WalletId; links: Links; closed: boolean; since_ms: number };
 export const ClosureRecord: c.Codec<ClosureRecord> = c.struct({ wallet: WalletId, links: Links, closed: c.bool, since_ms: c.u64 });
-
-/** The id of the light client that one zone keeps of another. Text form `kjz1…`. */
-export type ClientId = string;
-export const ClientId: c.Codec<ClientId> = c.id("kjz");
-
-/** The point from which a client follows its peer, and what it demands of each certificate. */
-export type ClientTrust = { epoch: number; membership: Hash; height: number; required: Quorum; trusting_period_ms: number };
-export const ClientTrust: c.Codec<ClientTrust> = c.strict({ epoch: c.u64, membership: Hash, height: c.u64, required: Quorum, trusting_period_ms: c.u64 });
 
 /** The light client of another zone, with the counters of the packets sent to it. */
 export type ClientRecord = { id: ClientId; links: Links; name: string; peer: ChainId; counterparty: ClientId; trust: ClientTrust; height: number; header: Hash; updated_ms: number; frozen_height: number | null; slots: number; slots_used: number; next_slot: number; next_sequence: number; in_flight: number; received: number };
@@ -964,10 +1405,6 @@ export const ZoneTotals: c.Codec<ZoneTotals> = c.struct({ put_in: Amount, taken_
 export type SyncStatus = { due: number } | { sent: number } | "synced";
 export const SyncStatus: c.Codec<SyncStatus> = c.union(["due", c.u64], ["sent", c.u64], ["synced", null]);
 
-/** An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55. */
-export type Address = string;
-export const Address: c.Codec<Address> = c.address;
-
 /** A zone wallet in one token. A row of the financial zone. */
 export type BindingRecord = { client: ClientId; owner: UserId; token: TokenId; links: Links; wallet: WalletId; home: WalletId; totals: ZoneTotals; status: SyncStatus; failures: number; error: ResultCode | null; is_bound: boolean; contract: Address | null };
 export const BindingRecord: c.Codec<BindingRecord> = c.struct({ client: ClientId, owner: UserId, token: TokenId, links: Links, wallet: WalletId, home: WalletId, totals: ZoneTotals, status: SyncStatus, failures: c.u8, error: c.option(ResultCode), is_bound: c.bool, contract: c.option(Address) });
@@ -1008,18 +1445,6 @@ export const EvmCall: c.Codec<EvmCall> = c.struct({ operation: c.u32, from: Addr
 export type EvmReceiptRecord = { hash: Hash; links: Links; result: ResultCode; calls: EvmCall[] };
 export const EvmReceiptRecord: c.Codec<EvmReceiptRecord> = c.struct({ hash: Hash, links: Links, result: ResultCode, calls: c.list(EvmCall) });
 
-/** The id of a bridge to an EVM chain. Text form `kjg1…`. */
-export type BridgeId = string;
-export const BridgeId: c.Codec<BridgeId> = c.id("kjg");
-
-/** Those whom a bridge trusts to say what happened on the other side. */
-export type BridgeSigners = { addresses: Address[]; threshold: number };
-export const BridgeSigners: c.Codec<BridgeSigners> = c.strict({ addresses: c.list(Address), threshold: c.u8 });
-
-/** A final block of a foreign chain. */
-export type ForeignBlock = { number: number; hash: Hash; state_root: Hash; time_s: number };
-export const ForeignBlock: c.Codec<ForeignBlock> = c.struct({ number: c.u64, hash: Hash, state_root: Hash, time_s: c.u64 });
-
 /** How far one side of a bridge has got. Packets are handled in order. */
 export type BridgeCounters = { sent: number; received: number; finished: number };
 export const BridgeCounters: c.Codec<BridgeCounters> = c.struct({ sent: c.u64, received: c.u64, finished: c.u64 });
@@ -1035,10 +1460,6 @@ export const BridgeHalt: c.Codec<BridgeHalt> = c.struct({ reason: BridgeHaltReas
 /** A bridge. Its versions are the attested history of the foreign chain. */
 export type BridgeRecord = { id: BridgeId; links: Links; name: string; chain_id: number; contract: Address; escrow: WalletId; signers: BridgeSigners; head: ForeignBlock | null; counters: BridgeCounters; guests: TokenId[]; epoch: number; halt: BridgeHalt | null };
 export const BridgeRecord: c.Codec<BridgeRecord> = c.struct({ id: BridgeId, links: Links, name: c.string, chain_id: c.u64, contract: Address, escrow: WalletId, signers: BridgeSigners, head: c.option(ForeignBlock), counters: BridgeCounters, guests: c.list(TokenId), epoch: c.u64, halt: c.option(BridgeHalt) });
-
-/** The limits of one token on one bridge. */
-export type BridgeLimits = { daily: Amount; minimum?: Amount };
-export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily: Amount, minimum: c.or(Amount, "0") });
 
 /** The used part of a token bucket that refills by its daily limit per day. */
 export type BridgeUsage = { used: Amount; at_ms: number };
@@ -1061,12 +1482,8 @@ export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirectio
 export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount: Amount, timeout_s: c.u64, result: c.option(ResultCode), unclaimed: c.bool, packet_hash: Hash, head: c.option(ForeignBlock) });
 
 /** The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations. */
-export type RevocationRecord = { user: UserId; links: Links; revoked_ms: number };
-export const RevocationRecord: c.Codec<RevocationRecord> = c.struct({ user: UserId, links: Links, revoked_ms: c.u64 });
-
-/** The id of a payment request. Text form `kjr1…`. */
-export type PaymentRequestId = string;
-export const PaymentRequestId: c.Codec<PaymentRequestId> = c.id("kjr");
+export type RevocationRecord = { user: UserId; links: Links; revoked_ms: number; used_exemption: boolean };
+export const RevocationRecord: c.Codec<RevocationRecord> = c.struct({ user: UserId, links: Links, revoked_ms: c.u64, used_exemption: c.bool });
 
 /** The status of a payment request. */
 export type PaymentRequestStatus = "open" | "paid" | "cancelled" | "expired";
@@ -1080,33 +1497,33 @@ export const PaymentRequestRecord: c.Codec<PaymentRequestRecord> = c.struct({ id
 export type BooksRecord = { token: TokenId; links: Links; time_zone: string; default_category: string; categories: number; closed_through: Date | null; backdated_height: number };
 export const BooksRecord: c.Codec<BooksRecord> = c.struct({ token: TokenId, links: Links, time_zone: c.string, default_category: c.string, categories: c.u32, closed_through: c.option(Date), backdated_height: c.u64 });
 
-/** The side of a posting that an account is on. */
-export type Side = "debit" | "credit";
-export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
-
 /** A category of a token's chart. It never changes. */
 export type CategoryRecord = { token: TokenId; category: string; links: Links; normal_side: Side };
 export const CategoryRecord: c.Codec<CategoryRecord> = c.struct({ token: TokenId, category: c.string, links: Links, normal_side: Side });
 
-/** The category of a wallet in one token, from a date on. The category on a date is that of the newest version that has begun by then. */
-export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Links; category: string; normal_side: Side; since: Date };
-export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date });
+/** The category that a wallet had before it was classified again. */
+export type ReplacedCategory = { category: string; since: Date };
+export const ReplacedCategory: c.Codec<ReplacedCategory> = c.struct({ category: c.string, since: Date });
 
-/** How far interest has accrued on a wallet. */
-export type AccrualRecord = { wallet: WalletId; token: TokenId; links: Links; paid_through: Date | null; charged_through: Date | null };
-export const AccrualRecord: c.Codec<AccrualRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, paid_through: c.option(Date), charged_through: c.option(Date) });
+/** The category of a wallet in one token, from a date on. The category on a date is that of the newest version that has begun by then. */
+export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Links; category: string; normal_side: Side; since: Date; replaced: ReplacedCategory | null };
+export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date, replaced: c.option(ReplacedCategory) });
+
+/** The days on which a wallet can have been overdrawn, and by how much. This bounds the interest that can be charged without the owner's signature. */
+export type OverdraftSpan = { peak: Amount; first: Date; last: Date | null };
+export const OverdraftSpan: c.Codec<OverdraftSpan> = c.struct({ peak: Amount, first: Date, last: c.option(Date) });
+
+/** The days of a wallet that an import has covered. Both are included. */
+export type ImportedDays = { import: number; first: Date; last: Date };
+export const ImportedDays: c.Codec<ImportedDays> = c.struct({ import: c.u64, first: Date, last: Date });
+
+/** What the ledger knows of a wallet's past in one token: its interest, debts and imports. */
+export type AccrualRecord = { wallet: WalletId; token: TokenId; links: Links; paid_through: Date | null; charged_through: Date | null; paid_terms: InterestTerms | null; charged_terms: InterestTerms | null; backdated_height: number; overdrawn: OverdraftSpan | null; imports: ImportedDays[] };
+export const AccrualRecord: c.Codec<AccrualRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, paid_through: c.option(Date), charged_through: c.option(Date), paid_terms: c.option(InterestTerms), charged_terms: c.option(InterestTerms), backdated_height: c.u64, overdrawn: c.option(OverdraftSpan), imports: c.list(ImportedDays) });
 
 /** The close of a period. It never changes. */
-export type CloseRecord = { token: TokenId; through: Date; links: Links; trial_balance: Hash; action: ActionId };
-export const CloseRecord: c.Codec<CloseRecord> = c.struct({ token: TokenId, through: Date, links: Links, trial_balance: Hash, action: ActionId });
-
-/** How one bank pays what it owes another. */
-export type SettlementMode = "immediate" | "netting" | { confidential: NettingId };
-export const SettlementMode: c.Codec<SettlementMode> = c.union(["immediate", null], ["netting", null], ["confidential", NettingId]);
-
-/** What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode. */
-export type InterbankTerms = { enabled: boolean; limit: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
-export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
+export type CloseRecord = { token: TokenId; through: Date; links: Links; trial_balance: Hash; action: ActionId; time_ms: number; lines: ClosingLine[] };
+export const CloseRecord: c.Codec<CloseRecord> = c.struct({ token: TokenId, through: Date, links: Links, trial_balance: Hash, action: ActionId, time_ms: c.u64, lines: c.list(ClosingLine) });
 
 /** All payments so far in one direction between two banks. */
 export type InterbankFlow = { total: Amount; settled: Amount };
@@ -1218,378 +1635,6 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["close", CloseRecord],
   ["interbank", InterbankRecord]);
 
-/** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null], ["import", null], ["settlement", null]);
-
-/** An account of the journal, in one token. */
-export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing" | { interbank: { token: TokenId; wallet: WalletId } };
-export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null], ["interbank", c.struct({ token: TokenId, wallet: WalletId })]);
-
-/** The id of a payment order in a business zone. Text form `kjo1…`. */
-export type OrderId = string;
-export const OrderId: c.Codec<OrderId> = c.id("kjo");
-
-/** The days for which interest accrues. Both are included. */
-export type InterestPeriod = { first: Date; last: Date };
-export const InterestPeriod: c.Codec<InterestPeriod> = c.strict({ first: Date, last: Date });
-
-/** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId } | { period: InterestPeriod };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", InterestPeriod]);
-
-/** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
-export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null; value_date: Date | null };
-export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item), value_date: c.option(Date) });
-
-/** Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction. */
-export type ReversalEvidence = { header: Header; record: TransactionRecord; receipt: Receipt; path: Hash[]; rows: Record[]; before: Record[]; postings: Posting[] };
-export const ReversalEvidence: c.Codec<ReversalEvidence> = c.strict({ header: Header, record: TransactionRecord, receipt: Receipt, path: c.list(Hash), rows: c.list(Record), before: c.list(Record), postings: c.list(Posting) });
-
-/** The fraction of a year that a day counts for. */
-export type DayCount = "act_365" | "act_360" | "act_act" | "thirty_e_360";
-export const DayCount: c.Codec<DayCount> = c.union(["act_365", null], ["act_360", null], ["act_act", null], ["thirty_e_360", null]);
-
-/** How interest is rounded to the token's smallest unit. */
-export type Rounding = "down" | "half_up" | "half_even" | "up";
-export const Rounding: c.Codec<Rounding> = c.union(["down", null], ["half_up", null], ["half_even", null], ["up", null]);
-
-/** What determines the interest on a series of balances. */
-export type InterestTerms = { period: InterestPeriod; rate_ppm: number; day_count: DayCount; rounding: Rounding };
-export const InterestTerms: c.Codec<InterestTerms> = c.strict({ period: InterestPeriod, rate_ppm: c.u32, day_count: DayCount, rounding: Rounding });
-
-/** A membership change that the governors order. */
-export type MembershipChange =
-  | { type: "admit"; certificate: NodeCertificate }
-  | { type: "remove"; member: number; reason: string }
-  | { type: "readmit"; member: number; reason: string }
-  | { type: "allow"; measurement: Measurement }
-  | { type: "disallow"; binary_hash: Hash }
-  | { type: "set_floor"; floor?: Quorum | null; reason: string }
-  | { type: "begin_upgrade"; lock: UpgradeLock }
-  | { type: "end_upgrade"; lock: UpgradeLock }
-  | { type: "activate_protocol"; version: number };
-export const MembershipChange: c.Codec<MembershipChange> = c.tagged("type",
-  ["admit", c.strict({ certificate: NodeCertificate })],
-  ["remove", c.strict({ member: c.u16, reason: c.string })],
-  ["readmit", c.strict({ member: c.u16, reason: c.string })],
-  ["allow", c.strict({ measurement: Measurement })],
-  ["disallow", c.strict({ binary_hash: Hash })],
-  ["set_floor", c.strict({ floor: c.option(Quorum), reason: c.string })],
-  ["begin_upgrade", c.strict({ lock: UpgradeLock })],
-  ["end_upgrade", c.strict({ lock: UpgradeLock })],
-  ["activate_protocol", c.strict({ version: c.u8 })]);
-
-/** A voter's signature over a header, with its response to the block's integrity challenge. */
-export type Vote = { voter: number; answer: Hash; signature: string };
-export const Vote: c.Codec<Vote> = c.struct({ voter: c.u16, answer: Hash, signature: c.fixed(64) });
-
-/** A quorum certificate: enough votes for one header to make its block final. */
-export type Certificate = { epoch: number; votes: Vote[] };
-export const Certificate: c.Codec<Certificate> = c.struct({ epoch: c.u64, votes: c.list(Vote) });
-
-/** A status change that members request for themselves or for others. The ledger verifies their signatures. */
-export type Notice =
-  | { type: "leave"; member: number }
-  | { type: "rejoin"; member: number }
-  | { type: "eject"; members: number[] }
-  | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate }
-  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string }
-  | { type: "support"; member: number; protocol: number };
-export const Notice: c.Codec<Notice> = c.tagged("type",
-  ["leave", c.strict({ member: c.u16 })],
-  ["rejoin", c.strict({ member: c.u16 })],
-  ["eject", c.strict({ members: c.list(c.u16) })],
-  ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })],
-  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })],
-  ["support", c.strict({ member: c.u16, protocol: c.u8 })]);
-
-/** A member's signature on a notice. */
-export type NoticeSignature = { member: number; signature: string };
-export const NoticeSignature: c.Codec<NoticeSignature> = c.strict({ member: c.u16, signature: c.fixed(64) });
-
-/** The schema change of a `define` operation. */
-export type RelationChange = { create: { schema: string; name: string; kind: RelationKind } } | { redefine: { kind: RelationKind } } | { set_grants: { grants: TableGrant[] } } | { rename: { schema: string; name: string } } | { set_owner: { owner: UserId } } | { set_comment: { comment?: string | null } } | "drop";
-export const RelationChange: c.Codec<RelationChange> = c.union(["create", c.strict({ schema: c.string, name: c.string, kind: RelationKind })], ["redefine", c.strict({ kind: RelationKind })], ["set_grants", c.strict({ grants: c.list(TableGrant) })], ["rename", c.strict({ schema: c.string, name: c.string })], ["set_owner", c.strict({ owner: UserId })], ["set_comment", c.strict({ comment: c.option(c.string) })], ["drop", null]);
-
-/** A change to one row. For optimistic concurrency control, `expected` is the hash of the row's record before the transaction, or zero if the row was absent or deleted. */
-export type RowChange = { insert: { values: Value[] } } | { update: { key: RowKey; expected: Hash; values: Value[] } } | { delete: { key: RowKey; expected: Hash } };
-export const RowChange: c.Codec<RowChange> = c.union(["insert", c.strict({ values: c.list(Value) })], ["update", c.strict({ key: RowKey, expected: Hash, values: c.list(Value) })], ["delete", c.strict({ key: RowKey, expected: Hash })]);
-
-/** An inclusive range of byte strings. JSON form of the bounds: hexadecimal digits. */
-export type ByteRange = { from: string; to: string };
-export const ByteRange: c.Codec<ByteRange> = c.strict({ from: c.bytes, to: c.bytes });
-
-/** A set of rows of one table, given by ranges of their keys or of their values. */
-export type RowSelection = { columns?: number[]; ranges: ByteRange[] };
-export const RowSelection: c.Codec<RowSelection> = c.strict({ columns: c.or(c.list(c.u16), []), ranges: c.list(ByteRange) });
-
-/** A relation to lease, or to create under a lease. */
-export type LeaseRequest = { relation: RelationId; expected: Hash; name?: [string, string] | null; kind?: RelationKind | null };
-export const LeaseRequest: c.Codec<LeaseRequest> = c.strict({ relation: RelationId, expected: Hash, name: c.option(c.tuple(c.string, c.string)), kind: c.option(RelationKind) });
-
-/** The step of a `stage` operation. After the first, `lease` is the id of the transaction that began the lease, and `relation` is one of its relations. */
-export type StagingStep = { begin: { relations: LeaseRequest[] } } | { write: { lease: TransactionId; relation: RelationId; changes: RowChange[] } } | { validate: { lease: TransactionId; relation: RelationId } } | { publish: { lease: TransactionId; relation: RelationId } } | { abort: { lease: TransactionId; relation: RelationId } };
-export const StagingStep: c.Codec<StagingStep> = c.union(["begin", c.strict({ relations: c.list(LeaseRequest) })], ["write", c.strict({ lease: TransactionId, relation: RelationId, changes: c.list(RowChange) })], ["validate", c.strict({ lease: TransactionId, relation: RelationId })], ["publish", c.strict({ lease: TransactionId, relation: RelationId })], ["abort", c.strict({ lease: TransactionId, relation: RelationId })]);
-
-/** The target of a `label` operation. */
-export type LabelTarget = { user: UserId } | { wallet: WalletId } | { operation: number };
-export const LabelTarget: c.Codec<LabelTarget> = c.union(["user", UserId], ["wallet", WalletId], ["operation", c.u32]);
-
-/** Identifies a binding within its zone. */
-export type BindingId = { owner: UserId; token: TokenId };
-export const BindingId: c.Codec<BindingId> = c.strict({ owner: UserId, token: TokenId });
-
-/** The receiver of an order, by its id in the financial zone. */
-export type Payee = { user: UserId } | { wallet: WalletId };
-export const Payee: c.Codec<Payee> = c.union(["user", UserId], ["wallet", WalletId]);
-
-/** An operation on zone money. `mirror_token` and `order` are for a business zone, the others for the financial zone. */
-export type ZoneOperation =
-  | { type: "allow"; client: ClientId; token: TokenId; allowed: boolean }
-  | { type: "bind"; client: ClientId; token: TokenId; home: WalletId }
-  | { type: "charge"; client: ClientId; token: TokenId; owner: UserId; amount: Amount }
-  | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount?: Amount | null }
-  | { type: "sync"; client: ClientId; bindings: BindingId[] }
-  | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
-  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
-  | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId }
-  | { type: "allow_contracts"; client: ClientId; token: TokenId; custodian: WalletId; contracts_max: number };
-export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
-  ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
-  ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
-  ["charge", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: Amount })],
-  ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: c.option(Amount) })],
-  ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
-  ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
-  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
-  ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })],
-  ["allow_contracts", c.strict({ client: ClientId, token: TokenId, custodian: WalletId, contracts_max: c.u32 })]);
-
-/** An operation on contracts. */
-export type ContractOperation =
-  | { type: "deploy"; from: WalletId; code: string }
-  | { type: "call"; from: WalletId; to: Address; input: string }
-  | { type: "register"; address: Address }
-  | { type: "ethereum"; sender: Address; raw: string };
-export const ContractOperation: c.Codec<ContractOperation> = c.tagged("type",
-  ["deploy", c.strict({ from: WalletId, code: c.bytes })],
-  ["call", c.strict({ from: WalletId, to: Address, input: c.bytes })],
-  ["register", c.strict({ address: Address })],
-  ["ethereum", c.strict({ sender: Address, raw: c.bytes })]);
-
-/** An operation on a bridge. */
-export type BridgeOperation =
-  | { type: "register"; name: string; chain_id: number; contract: Address; signers: BridgeSigners }
-  | { type: "set_signers"; bridge: BridgeId; signers: BridgeSigners }
-  | { type: "allow"; bridge: BridgeId; token: TokenId; limits: BridgeLimits }
-  | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits; policy?: Policy; grants?: Grant[] }
-  | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount: Amount; timeout_s: number }
-  | { type: "relay"; bridge: BridgeId; batch: string; signatures: string }
-  | { type: "halt"; bridge: BridgeId }
-  | { type: "rewind"; bridge: BridgeId; received: number; finished: number }
-  | { type: "resume"; bridge: BridgeId; head: ForeignBlock }
-  | { type: "cover"; bridge: BridgeId; token: TokenId; from: WalletId; amount: Amount }
-  | { type: "claim"; bridge: BridgeId; sequence: number };
-export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
-  ["register", c.strict({ name: c.string, chain_id: c.u64, contract: Address, signers: BridgeSigners })],
-  ["set_signers", c.strict({ bridge: BridgeId, signers: BridgeSigners })],
-  ["allow", c.strict({ bridge: BridgeId, token: TokenId, limits: BridgeLimits })],
-  ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
-  ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount: Amount, timeout_s: c.u32 })],
-  ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })],
-  ["halt", c.strict({ bridge: BridgeId })],
-  ["rewind", c.strict({ bridge: BridgeId, received: c.u64, finished: c.u64 })],
-  ["resume", c.strict({ bridge: BridgeId, head: ForeignBlock })],
-  ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount: Amount })],
-  ["claim", c.strict({ bridge: BridgeId, sequence: c.u64 })]);
-
-/** How much of a split one payee receives. */
-export type Portion = { amount: Amount } | { share: { numerator: number; denominator: number } } | "remainder";
-export const Portion: c.Codec<Portion> = c.union(["amount", Amount], ["share", c.strict({ numerator: c.u32, denominator: c.u32 })], ["remainder", null]);
-
-/** A payee of a split. */
-export type SplitPart = { to: WalletId; portion: Portion };
-export const SplitPart: c.Codec<SplitPart> = c.strict({ to: WalletId, portion: Portion });
-
-/** An entry of a wallet in the ledger from which it is moved in. */
-export type ImportedEntry = { date: Date; side: Side; amount: Amount; reference?: string };
-export const ImportedEntry: c.Codec<ImportedEntry> = c.strict({ date: Date, side: Side, amount: Amount, reference: c.or(c.string, "") });
-
-/** One operation of a transaction. */
-export type Operation =
-  | { type: "create_user"; access: Access; number: bigint }
-  | { type: "create_wallet"; owner: UserId; number: bigint }
-  | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy?: Policy; grants?: Grant[] }
-  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
-  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
-  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string }
-  | { type: "rotate_keys"; user: UserId; access: Access }
-  | { type: "parties"; users: UserId[] }
-  | { type: "require"; condition: Condition }
-  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance?: Amount }
-  | { type: "post"; pending: PendingId; amount?: Amount | null; keep_rest?: boolean }
-  | { type: "void"; pending: PendingId }
-  | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
-  | { type: "agree_bundle"; bundle: BundleId }
-  | { type: "decline_bundle"; bundle: BundleId }
-  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
-  | { type: "cancel_schedule"; schedule: ScheduleId }
-  | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
-  | { type: "erase_attribute"; user: UserId; name: string }
-  | { type: "set_guardians"; grant: Grant; delay_ms: number }
-  | { type: "action"; request: ActionRequest; evidence?: ReversalEvidence[] }
-  | { type: "approve_action"; action: ActionId; evidence?: ReversalEvidence[] }
-  | { type: "reject_action"; action: ActionId }
-  | { type: "finish_action"; action: ActionId }
-  | { type: "settle_claim"; claim: ClaimId }
-  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount: Amount; height: number }
-  | { type: "expire_pending"; pending: PendingId }
-  | { type: "run_schedule"; schedule: ScheduleId; version: number }
-  | { type: "change_membership"; change: MembershipChange }
-  | { type: "apply_notice"; notice: Notice; signatures: NoticeSignature[] }
-  | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
-  | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
-  | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
-  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount: Amount }
-  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount: Amount; proof: string }
-  | { type: "open_netting_round"; netting: NettingId; member: number }
-  | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
-  | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
-  | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
-  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount?: Amount | null }
-  | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
-  | { type: "suspend_user"; user: UserId; reason: Reason }
-  | { type: "resume_user"; user: UserId; reason: Reason }
-  | { type: "cancel_schedules"; payer: UserId }
-  | { type: "purge_relation"; relation: RelationId; version: number }
-  | { type: "require_unchanged"; relation: RelationId; height: number; rows: RowSelection[] }
-  | { type: "stage"; step: StagingStep }
-  | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
-  | { type: "close_wallet"; wallet: WalletId }
-  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string }
-  | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
-  | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
-  | { type: "relay_packets"; client: ClientId; evidence: string }
-  | { type: "report_misbehaviour"; client: ClientId; evidence: string }
-  | { type: "zone"; operation: ZoneOperation }
-  | { type: "contract"; operation: ContractOperation }
-  | { type: "bridge"; operation: BridgeOperation }
-  | { type: "revoke_authority"; user: UserId }
-  | { type: "wind_down_netting"; netting: NettingId }
-  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null }
-  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount: Amount }
-  | { type: "decrease_hold"; pending: PendingId; amount: Amount }
-  | { type: "extend_hold"; pending: PendingId; expires_ms: number }
-  | { type: "split"; token: TokenId; from: WalletId; amount?: Amount | null; parts: SplitPart[]; reference?: string }
-  | { type: "request_payment"; token: TokenId; to: WalletId; amount: Amount; expires_ms: number; reference?: string }
-  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
-  | { type: "cancel_request"; request: PaymentRequestId }
-  | { type: "expire_request"; request: PaymentRequestId }
-  | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
-  | { type: "define_category"; token: TokenId; category: string; normal_side: Side }
-  | { type: "classify"; token: TokenId; wallet: WalletId; category: string; since?: Date | null }
-  | { type: "value_date"; date: Date }
-  | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[] }
-  | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
-  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount: Amount; reference?: string }
-  | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
-  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled: Amount };
-export const Operation: c.Codec<Operation> = c.tagged("type",
-  ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
-  ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
-  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), grants: c.or(c.list(Grant), []) })],
-  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
-  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
-  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
-  ["rotate_keys", c.strict({ user: UserId, access: Access })],
-  ["parties", c.strict({ users: c.list(UserId) })],
-  ["require", c.strict({ condition: Condition })],
-  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance: c.or(Amount, "0") })],
-  ["post", c.strict({ pending: PendingId, amount: c.option(Amount), keep_rest: c.or(c.bool, false) })],
-  ["void", c.strict({ pending: PendingId })],
-  ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
-  ["agree_bundle", c.strict({ bundle: BundleId })],
-  ["decline_bundle", c.strict({ bundle: BundleId })],
-  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
-  ["cancel_schedule", c.strict({ schedule: ScheduleId })],
-  ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
-  ["erase_attribute", c.strict({ user: UserId, name: c.string })],
-  ["set_guardians", c.strict({ grant: Grant, delay_ms: c.u64 })],
-  ["action", c.strict({ request: ActionRequest, evidence: c.or(c.list(ReversalEvidence), []) })],
-  ["approve_action", c.strict({ action: ActionId, evidence: c.or(c.list(ReversalEvidence), []) })],
-  ["reject_action", c.strict({ action: ActionId })],
-  ["finish_action", c.strict({ action: ActionId })],
-  ["settle_claim", c.strict({ claim: ClaimId })],
-  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount: Amount, height: c.u64 })],
-  ["expire_pending", c.strict({ pending: PendingId })],
-  ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
-  ["change_membership", c.strict({ change: MembershipChange })],
-  ["apply_notice", c.strict({ notice: Notice, signatures: c.list(NoticeSignature) })],
-  ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
-  ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
-  ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
-  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount: Amount })],
-  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount: Amount, proof: c.bytes })],
-  ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
-  ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
-  ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
-  ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
-  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount: c.option(Amount) })],
-  ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
-  ["suspend_user", c.strict({ user: UserId, reason: Reason })],
-  ["resume_user", c.strict({ user: UserId, reason: Reason })],
-  ["cancel_schedules", c.strict({ payer: UserId })],
-  ["purge_relation", c.strict({ relation: RelationId, version: c.u64 })],
-  ["require_unchanged", c.strict({ relation: RelationId, height: c.u64, rows: c.list(RowSelection) })],
-  ["stage", c.strict({ step: StagingStep })],
-  ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
-  ["close_wallet", c.strict({ wallet: WalletId })],
-  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
-  ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
-  ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
-  ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
-  ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
-  ["zone", c.strict({ operation: ZoneOperation })],
-  ["contract", c.strict({ operation: ContractOperation })],
-  ["bridge", c.strict({ operation: BridgeOperation })],
-  ["revoke_authority", c.strict({ user: UserId })],
-  ["wind_down_netting", c.strict({ netting: NettingId })],
-  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })],
-  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount: Amount })],
-  ["decrease_hold", c.strict({ pending: PendingId, amount: Amount })],
-  ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
-  ["split", c.strict({ token: TokenId, from: WalletId, amount: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
-  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
-  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
-  ["cancel_request", c.strict({ request: PaymentRequestId })],
-  ["expire_request", c.strict({ request: PaymentRequestId })],
-  ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
-  ["define_category", c.strict({ token: TokenId, category: c.string, normal_side: Side })],
-  ["classify", c.strict({ token: TokenId, wallet: WalletId, category: c.string, since: c.option(Date) })],
-  ["value_date", c.strict({ date: Date })],
-  ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry) })],
-  ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
-  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
-  ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
-  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled: Amount })]);
-
-/** The signed part of a transaction. */
-export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
-export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
-
-/** What a passkey has signed, and its public key. */
-export type Assertion = { point: string; authenticator_data: string; client_data: string };
-export const Assertion: c.Codec<Assertion> = c.strict({ point: c.fixed(33), authenticator_data: c.bytes, client_data: c.bytes });
-
-/** A signature over a transaction id by the key at index `key` of the author's `Access`. */
-export type KeySignature = { key: number; assertion: Assertion | null; signature: string };
-export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, assertion: c.option(Assertion), signature: c.fixed(64) });
-
-/** A body with its author's signatures. */
-export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
-export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
-
 /** The Ethereum hard fork whose rules contracts follow. */
 export type EvmVersion = "osaka";
 export const EvmVersion: c.Codec<EvmVersion> = c.union(["osaka", null]);
@@ -1620,7 +1665,7 @@ export const GenesisUser: c.Codec<GenesisUser> = c.strict({ name: c.string, acce
 
 /** A token created by the genesis. Tokens are numbered from 1 in file order. */
 export type GenesisToken = { symbol: string; name: string; decimals: number; issuer: string; policy: Policy };
-export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}) });
+export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}) });
 
 /** A wallet created by the genesis, with its initial balances. */
 export type GenesisWallet = { owner: string; number: bigint; balances: { [key: string]: Amount } };
@@ -1727,10 +1772,6 @@ export const StatementAnchor: c.Codec<StatementAnchor> = c.tagged("kind",
   ["state", StateProof],
   ["absence", AbsenceProof],
   ["version", VersionProof]);
-
-/** A posting with its number in its transaction. */
-export type NumberedPosting = { number: number; posting: Posting };
-export const NumberedPosting: c.Codec<NumberedPosting> = c.struct({ number: c.u32, posting: Posting });
 
 /** The postings of one transaction that touch one wallet state. The state's new version holds the hash of this value. */
 export type StateJournal = { transaction: TransactionId; height: number; position: number; time_ms: number; postings: NumberedPosting[] };
@@ -1989,6 +2030,8 @@ export type TokenView = {
   redeemed: Amount;
   /** Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts. */
   supply: Amount;
+  /** The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap. */
+  credit: Amount;
   /** The policy currently in force. */
   policy: Policy;
   /** The policy that the token was created with. No later policy may be stricter for holders. */
@@ -1997,10 +2040,10 @@ export type TokenView = {
   scheduled_policy: ScheduledPolicy | null;
   /** The holders of each of the token's six roles, in role order. */
   authorities: AuthorityView[];
-  /** The active freeze of the whole token, if any. */
+  /** The freeze of the whole token that ends last, if any is in force. */
   frozen: Freeze | null;
 };
-export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, policy: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
+export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, credit: c.or(Amount, "0"), policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
 
 /** A record version with its hash and its location in the ledger. */
 export type RecordView = {
@@ -2041,6 +2084,17 @@ export type QuotasView = {
 };
 export const QuotasView: c.Codec<QuotasView> = c.struct({ used: Quotas, limits: Quotas });
 
+/** A suspension that is in force. */
+export type SuspensionView = {
+  /** Its start, in milliseconds since 1970-01-01 UTC. */
+  since_ms: number;
+  /** The operator who ordered it. */
+  operator: UserId;
+  /** The justification; null without the scope `read-all`. */
+  reason: Reason | null;
+};
+export const SuspensionView: c.Codec<SuspensionView> = c.struct({ since_ms: c.u64, operator: UserId, reason: c.option(Reason) });
+
 /** A user. */
 export type UserView = {
   /** User id. */
@@ -2054,9 +2108,9 @@ export type UserView = {
   /** The user's usage and limits; absent for an operator, who has none. */
   quotas: QuotasView | null;
   /** The suspension in force, if any. */
-  suspension: SuspensionRecord | null;
+  suspension: SuspensionView | null;
 };
-export const UserView: c.Codec<UserView> = c.struct({ id: UserId, current: RecordView, label: c.option(LabelView), wallets: c.list(WalletId), quotas: c.option(QuotasView), suspension: c.option(SuspensionRecord) });
+export const UserView: c.Codec<UserView> = c.struct({ id: UserId, current: RecordView, label: c.option(LabelView), wallets: c.list(WalletId), quotas: c.option(QuotasView), suspension: c.option(SuspensionView) });
 
 /** A user in a listing. */
 export type UserSummary = {
@@ -2134,6 +2188,8 @@ export const FreezeScope: c.Codec<FreezeScope> = c.union(["wallet", null], ["use
 
 /** A freeze that is in force on a balance. */
 export type FreezeView = {
+  /** The action that imposed it. Lifting the freeze names this id. */
+  action: ActionId;
   /** What is frozen. */
   scope: FreezeScope;
   /** The payments that are blocked. */
@@ -2141,7 +2197,7 @@ export type FreezeView = {
   /** The last time at which it applies, in milliseconds since 1970-01-01 UTC; null until it is lifted. */
   until_ms: number | null;
 };
-export const FreezeView: c.Codec<FreezeView> = c.struct({ scope: FreezeScope, direction: Direction, until_ms: c.option(c.u64) });
+export const FreezeView: c.Codec<FreezeView> = c.struct({ action: ActionId, scope: FreezeScope, direction: Direction, until_ms: c.option(c.u64) });
 
 /** The terms that the approver set for a wallet in one token. */
 export type TermsView = {
@@ -2448,6 +2504,10 @@ export type JournalPage = {
 };
 export const JournalPage: c.Codec<JournalPage> = c.struct({ entries: c.list(JournalEntry), next_cursor: c.option(c.string) });
 
+/** The date by which a statement selects its entries and computes its balances. */
+export type DateBasis = "booking_date" | "value_date";
+export const DateBasis: c.Codec<DateBasis> = c.union(["booking_date", null], ["value_date", null]);
+
 /** A statement, or one page of a long one. The balances and totals are those of the page. */
 export type Statement = {
   /** The wallet. */
@@ -2464,6 +2524,8 @@ export type Statement = {
   to: string | null;
   /** The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books. */
   time_zone: string;
+  /** The date by which the entries are selected. Either way they are in the order of booking. */
+  by: DateBasis;
   /** The start of the period, in milliseconds since 1970-01-01 UTC. */
   from_ms: number;
   /** The first millisecond after the period. */
@@ -2488,20 +2550,20 @@ export type Statement = {
   entries: JournalEntry[];
   /** The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released. */
   hold_entries: JournalEntry[];
-  /** Whether this is the last page and the ledger has a block after the period, so that no entry can be added. */
+  /** Whether this is the last page and no entry can be added: the ledger has a block after the period or, by value date, the period is closed. */
   is_final: boolean;
   /** Pass as `cursor`, with the same other parameters, to get the next page; null on the last. */
   next_cursor: string | null;
 };
-export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, opening_available: SignedAmount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, closing_available: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
+export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, by: DateBasis, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, opening_available: SignedAmount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, closing_available: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
 
 /** The present status of a payment or hold. */
 export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed";
 export const PaymentStatus: c.Codec<PaymentStatus> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["partly_refunded", null], ["refunded", null], ["partly_reversed", null], ["reversed", null]);
 
 /** What happened to a payment or hold. */
-export type PaymentStepKind = "held" | "extended" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed";
-export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["extended", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null]);
+export type PaymentStepKind = "held" | "extended" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed" | "reinstated";
+export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["extended", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null], ["reinstated", null]);
 
 /** One step in the timeline of a payment or hold. */
 export type PaymentStep = {
@@ -2562,8 +2624,10 @@ export type PaymentView = {
   refunded: Amount;
   /** What is left to refund after all refunds and reversals so far. */
   refundable: Amount;
-  /** The sum of the reversals so far, including what the payee still owes as a claim. */
+  /** The sum of the reversals and of the seizures that made it good, without what was reinstated. */
   reversed: Amount;
+  /** The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled. */
+  unrecovered: Amount;
   /** The reference, or empty. */
   reference: string;
   /** The id of the hold, bundle or schedule that made the payment. */
@@ -2577,7 +2641,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, unrecovered: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -2612,10 +2676,14 @@ export type HoldView = {
   agent: UserId | null;
   /** Whether it is captured or released together with other holds. */
   is_linked: boolean;
+  /** Whether it is open, and its payer or another in its chain has revoked its standing authority since. A capture then needs the signature of that payer or of an operator. */
+  is_disputed: boolean;
   /** Its amount after all increases and decreases, including what was captured. */
   amount: Amount;
   /** The amount that is still on hold, without its fee; 0 once it has ended. */
   remaining: Amount;
+  /** How much seizures and reversals have taken of what was on hold. */
+  taken: Amount;
   /** How much its last capture may exceed `remaining`. */
   tolerance: Amount;
   /** The amount that was captured. */
@@ -2639,7 +2707,7 @@ export type HoldView = {
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too. */
   is_complete: boolean;
 };
-export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, amount: Amount, remaining: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
+export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, is_disputed: c.bool, amount: Amount, remaining: Amount, taken: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
 
 /** A page of holds, newest first. */
 export type HoldPage = {
@@ -2820,12 +2888,14 @@ export type TrialBalance = {
   digest: Hash | null;
   /** The digest to which such a close has committed; null if there is none. If the two differ, the accountant has signed a wrong trial balance. */
   closed_with: Hash | null;
+  /** Whether the lines are those that the close has recorded, because the blocks from which the node would compute them are pruned. They then have no `label`, and `accounts` is 0. */
+  is_from_close: boolean;
   /** The sum of the debit balances. */
   total_debit: Amount;
   /** The sum of the credit balances, which equals `total_debit`. */
   total_credit: Amount;
 };
-export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, date: c.option(Date), is_over: c.bool, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), categories: c.list(CategoryTotal), digest: c.option(Hash), closed_with: c.option(Hash), total_debit: Amount, total_credit: Amount });
+export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, date: c.option(Date), is_over: c.bool, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), categories: c.list(CategoryTotal), digest: c.option(Hash), closed_with: c.option(Hash), is_from_close: c.bool, total_debit: Amount, total_credit: Amount });
 
 /** The close of a period. */
 export type CloseView = {
@@ -2869,8 +2939,10 @@ export type Accrual = {
   amount: Amount;
   /** The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it. */
   accrued_through: Date | null;
+  /** Whether the last interest that was paid had exactly the requested period and terms. */
+  is_booked: boolean;
 };
-export const Accrual: c.Codec<Accrual> = c.struct({ wallet: WalletId, amount: Amount, accrued_through: c.option(Date) });
+export const Accrual: c.Codec<Accrual> = c.struct({ wallet: WalletId, amount: Amount, accrued_through: c.option(Date), is_booked: c.bool });
 
 /** The interest on the end-of-day balances of some wallets. Each accrual and the other members are the fields of a `pay_interest` operation. */
 export type AccrualPage = {
@@ -2928,8 +3000,8 @@ export type InterbankPosition = {
 export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply: Amount, net_position: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
-export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
-export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
+export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["payment.reinstated", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["claim.cancelled", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
 
 /** The payment that an event is about. In a refund or reversal, it is the original payment. */
 export type EventPayment = {
@@ -2953,7 +3025,7 @@ export type EventPayment = {
   reference: string | null;
   /** The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`. */
   item: string | null;
-  /** In the events of refunds and reversals: how much of it has been refunded and reversed so far. If a reversal followed money through it, only what reversals took. */
+  /** In the events of refunds and reversals: how much of it has been refunded and reversed so far. */
   returned: Amount | null;
 };
 export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, reference: c.option(c.string), item: c.option(c.string), returned: c.option(Amount) });
@@ -3072,12 +3144,16 @@ export const EventWallet: c.Codec<EventWallet> = c.struct({ id: WalletId, owner:
 export type EventFreeze = {
   /** Token id. */
   token: TokenId;
-  /** The payments that are blocked; null if the freeze was lifted. */
+  /** The action that imposed the freeze, which identifies it. */
+  action: ActionId;
+  /** The payments that all freezes of the target block after the transaction; null if none is left. */
+  blocked: Direction | null;
+  /** The payments that this freeze blocks; null if it was lifted. */
   direction: Direction | null;
   /** Last time at which the freeze applies. It then lapses without an event. */
   until_ms: number | null;
 };
-export const EventFreeze: c.Codec<EventFreeze> = c.struct({ token: TokenId, direction: c.option(Direction), until_ms: c.option(c.u64) });
+export const EventFreeze: c.Codec<EventFreeze> = c.struct({ token: TokenId, action: ActionId, blocked: c.option(Direction), direction: c.option(Direction), until_ms: c.option(c.u64) });
 
 /** The close of a period. */
 export type EventClose = {
@@ -3153,7 +3229,7 @@ export type Event = {
   user: UserId | null;
   /** The freeze, in `*.frozen` and `*.unfrozen`. */
   freeze: EventFreeze | null;
-  /** The reason that was given for a freeze or a suspension, or for ending one. */
+  /** The reason that was given for a freeze or a suspension, or for ending one. Only officers get it. */
   justification: Reason | null;
   /** The close, in `period.closed`. */
   close: EventClose | null;

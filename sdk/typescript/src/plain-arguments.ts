@@ -14,8 +14,8 @@ export interface CreateToken {
   decimals: number;
   /** The user who issues and redeems, and who holds every role not granted to others. Default: the account's user. */
   issuer?: ledger.UserId;
-  /** The token's charter, which is permanent. The default policy if absent. */
-  policy?: ledger.Policy;
+  /** The token's charter, which is permanent and so must be stated. With an empty policy, nobody can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`, `seizable`, `reversal`, `credit`, and `amendments` to `controls`. */
+  policy: ledger.Policy;
   /** Initial role grants, in ascending order of role. */
   grants?: ledger.Grant[];
 }
@@ -105,14 +105,14 @@ export interface EraseAttribute {
 export interface Action {
   /** The action and its justification. */
   request: ledger.ActionRequest;
-  /** For a reversal that executes immediately: proofs of the originals, then of the trail. */
+  /** If the action names payments and executes immediately: a proof for each of their transactions, in the order in which it first names them. */
   evidence?: ledger.ReversalEvidence[];
 }
 
 export interface ApproveAction {
   /** The action. */
   action: ledger.ActionId;
-  /** For a reversal that this approval executes: proofs of the originals, then of the trail. */
+  /** If the action names payments and this approval executes it: a proof for each of their transactions, in the order in which it first names them. */
   evidence?: ledger.ReversalEvidence[];
 }
 
@@ -375,7 +375,7 @@ export interface BridgeListGuest {
   /** The limits. */
   limits: ledger.BridgeLimits;
   /** The token's charter, which is permanent. It can have neither credit nor a supply cap. */
-  policy?: ledger.Policy;
+  policy: ledger.Policy;
   /** The holders of roles other than issuer, in ascending order of role. Nobody holds a role that is not granted. */
   grants?: ledger.Grant[];
 }

@@ -83,7 +83,7 @@ export abstract class PlainBuilder extends Steps {
     }));
   }
 
-  /** Declines an open bundle. Signed by a party. */
+  /** Declines an open bundle. Signed by a party. As a system transaction, ends an expired one. */
   declineBundle({ bundle, ...rest }: args.DeclineBundle): this {
     return this.strict(rest, async () => withExactUnits({
       type: "decline_bundle",
@@ -136,7 +136,7 @@ export abstract class PlainBuilder extends Steps {
     }));
   }
 
-  /** Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. */
+  /** Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal. */
   rejectAction({ action, ...rest }: args.RejectAction): this {
     return this.strict(rest, async () => withExactUnits({
       type: "reject_action",
@@ -660,7 +660,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).agreeBundle(rest).submit();
   }
 
-  /** Declines an open bundle. Signed by a party. */
+  /** Declines an open bundle. Signed by a party. As a system transaction, ends an expired one. */
   declineBundle({ idempotencyKey, signal, ...rest }: args.Submit<args.DeclineBundle>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).declineBundle(rest).submit();
   }
@@ -690,7 +690,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).approveAction(rest).submit();
   }
 
-  /** Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. */
+  /** Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal. */
   rejectAction({ idempotencyKey, signal, ...rest }: args.Submit<args.RejectAction>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).rejectAction(rest).submit();
   }

@@ -25,7 +25,7 @@ class PlainOperations(Operations[R]):
         name: str,
         decimals: int,
         issuer: t.UserId | None = None,
-        policy: t.Policy | None = None,
+        policy: t.Policy,
         grants: List[t.Grant] = (),
         **options: Unpack[Options],
     ) -> R:
@@ -36,7 +36,7 @@ class PlainOperations(Operations[R]):
             name: Long name.
             decimals: Decimal places of the display unit.
             issuer: The user who issues and redeems, and who holds every role not granted to others. Default: the author's user.
-            policy: The token's charter, which is permanent. The default policy if absent.
+            policy: The token's charter, which is permanent and so must be stated. With an empty policy, nobody can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`, `seizable`, `reversal`, `credit`, and `amendments` to `controls`.
             grants: Initial role grants, in ascending order of role.
         """
         operation = t.OperationCreateToken(
@@ -44,7 +44,7 @@ class PlainOperations(Operations[R]):
             name=name,
             decimals=decimals,
             issuer=self.user if issuer is None else issuer,
-            policy=t.Policy() if policy is None else policy,
+            policy=policy,
             grants=tuple(grants),
         )
         return self.add(operation, **options)
@@ -190,7 +190,7 @@ class PlainOperations(Operations[R]):
         bundle: t.BundleId,
         **options: Unpack[Options],
     ) -> R:
-        """Declines an open bundle. Signed by a party.
+        """Declines an open bundle. Signed by a party. As a system transaction, ends an expired one.
 
         Args:
             bundle: The bundle.
@@ -268,7 +268,7 @@ class PlainOperations(Operations[R]):
 
         Args:
             request: The action and its justification.
-            evidence: For a reversal that executes immediately: proofs of the originals, then of the trail.
+            evidence: If the action names payments and executes immediately: a proof for each of their transactions, in the order in which it first names them.
         """
         operation = t.OperationAction(
             request=request,
@@ -287,7 +287,7 @@ class PlainOperations(Operations[R]):
 
         Args:
             action: The action.
-            evidence: For a reversal that this approval executes: proofs of the originals, then of the trail.
+            evidence: If the action names payments and this approval executes it: a proof for each of their transactions, in the order in which it first names them.
         """
         operation = t.OperationApproveAction(
             action=action,
@@ -301,7 +301,7 @@ class PlainOperations(Operations[R]):
         action: t.ActionId,
         **options: Unpack[Options],
     ) -> R:
-        """Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace.
+        """Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal.
 
         Args:
             action: The action.
@@ -935,7 +935,7 @@ class PlainOperations(Operations[R]):
         name: str,
         decimals: int,
         limits: t.BridgeLimits,
-        policy: t.Policy | None = None,
+        policy: t.Policy,
         grants: List[t.Grant] = (),
         **options: Unpack[Options],
     ) -> R:
@@ -958,7 +958,7 @@ class PlainOperations(Operations[R]):
             name=name,
             decimals=decimals,
             limits=limits,
-            policy=t.Policy() if policy is None else policy,
+            policy=policy,
             grants=tuple(grants),
         ))
         return self.add(operation, **options)

@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "not_approver", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "idempotency_limit", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -62,20 +62,24 @@ class ClassLimits:
     max_payment: Amount | None = None  # Maximum amount of one payment, excluding its fee.
     max_day: Amount | None = None  # Maximum total of all payments in one UTC day, excluding fees.
 
+Amendments: TypeAlias = Literal["limits", "controls", "nothing"]  # The parts in which a later policy may be stricter than the charter, always after notice.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Policy:
     "The features and limits of a token. The default permits only issuing, redeeming and paying."
-    supply_cap: Amount | None = None  # Maximum amount in circulation (issued − redeemed).
+    supply_cap: Amount | None = None  # Maximum of the supply (issued − redeemed) and the credit together.
     freezable: bool = False  # Whether the freezer may freeze wallets, users and the token.
     reversal: ReversalRule | None = None  # The rule for reversals; `None` if payments are irreversible.
     fee: Fee | None = None  # The fee per payment.
     allow_list: bool = False  # Whether a wallet must be approved before it can receive payments.
-    credit: bool = False  # Whether the approver may grant overdrafts.
+    credit: bool = False  # Whether the issuer may lend: with credit limits, and with bookings that overdraw a wallet.
     floors: bool = False  # Whether the approver may set minimum balances.
     classes: List[ClassLimits] = ()  # Limits by wallet class. A wallet is in class 0 unless the approver assigns another. A class without an entry has no limits.
     notice_ms: int = 0  # Notice period before a stricter policy takes effect, in milliseconds. Fixed at creation.
     seizable: bool = False  # Whether the reverser may seize an amount from any wallet, without naming a payment.
     limits_per_user: bool = False  # Whether the balance limit and the daily limit of a wallet's class count all wallets of its owner together. Requires `classes`.
+    max_interest_ppm: int | None = None  # Highest annual rate of interest, paid or charged, in parts per million. If absent, 100 %.
+    amendments: Amendments = 'limits'  # What a later policy may add to the charter. Fixed at creation. A token whose charter has only defaults can never have another policy.
 
 Role: TypeAlias = Literal["issuer", "freezer", "reverser", "approver", "auditor", "governor", "guardian", "accountant"]  # A set of permissions over a token or over another user.
 
@@ -224,8 +228,36 @@ class FreezeTargetUser:
 FreezeTarget: TypeAlias = Literal["token"] | FreezeTargetWallet | FreezeTargetUser  # The target of a freeze.
 
 Direction: TypeAlias = Literal["incoming", "outgoing", "both"]  # The direction of the payments that a freeze blocks.
-TransactionId: TypeAlias = Hash  # The digest of a transaction's body, which its author signs.
+ActionId: TypeAlias = str  # The id of an administrative action. Text form `kja1…`.
+PaymentId: TypeAlias = str  # The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentPart:
+    "An amount of a payment, or of another reversible posting."
+    payment: PaymentId  # The transaction and the number of the posting.
+    amount: Amount | None = None  # The amount. If absent, the ledger determines it when the action executes, so that a party cannot void a proposal by refunding a cent.
 Date: TypeAlias = str  # A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`.
+ClaimId: TypeAlias = str  # The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LossPayment:
+    "A payment: first its open claims, and then what has not gone back. The operation must carry the inclusion proof of its transaction."
+    value: PaymentId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LossClaim:
+    "An open claim."
+    value: ClaimId
+
+Loss: TypeAlias = LossPayment | LossClaim  # What a seizure makes good.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClosingLine:
+    "A line of a closed trial balance: the accounts of one kind and category."
+    account: str  # The kind of the accounts: `balance`, `reserved`, `issuance` or `netting`.
+    category: str  # The wallets' category; empty for accounts that belong to no wallet.
+    debit: Amount  # The sum of the debit balances.
+    credit: Amount  # The sum of the credit balances.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionIssue:
@@ -236,14 +268,14 @@ class AdminActionIssue:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionRedeem:
-    "Burns money from a wallet owned by one of the approving holders. Requires the issuer role."
+    "Burns money. Requires the issuer role, and the approval of the wallet's owner."
     token: TokenId  # The token.
     from_: WalletId  # The paying wallet.
     amount: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionFreeze:
-    "Freezes a wallet, a user or the token. Requires the freezer role."
+    "Freezes a wallet, a user or the token, beside its other freezes. Requires the freezer role."
     token: TokenId  # The token.
     target: FreezeTarget  # The target to freeze.
     direction: Direction  # The payments to block.
@@ -251,30 +283,33 @@ class AdminActionFreeze:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionUnfreeze:
-    "Lifts a freeze. Requires the freezer role."
+    "Lifts one freeze, and leaves the others of its target in force. Requires the freezer role."
     token: TokenId  # The token.
     target: FreezeTarget  # The target to unfreeze.
+    freeze: ActionId  # The action that imposed the freeze.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionSetTerms:
-    "Sets the terms of one wallet. Requires the approver role."
+    "Replaces all terms of one wallet. Requires the approver role, and to raise the credit limit also the issuer role."
     token: TokenId  # The token.
     wallet: WalletId  # The wallet.
     approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
-    class_: int = 0  # The wallet's class, below `CLASSES_MAX`.
-    credit: Amount = 0  # Credit limit: the maximum overdraft.
-    floor: Amount = 0  # Minimum balance that must remain in the wallet.
+    class_: int  # The wallet's class, below `CLASSES_MAX`.
+    credit: Amount  # Credit limit: the maximum overdraft.
+    floor: Amount  # Minimum balance that must remain in the wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionReverse:
-    "Undoes the effect of transactions in one token. The operation must carry their inclusion proofs. Requires the reverser role."
+    "Returns payments to their payers. The operation must carry the inclusion proofs of their transactions. Requires the reverser role."
     token: TokenId  # The token.
-    originals: List[TransactionId]  # The transactions to undo, newest first.
-    trail: List[TransactionId] = ()  # The onward payments to claw back, oldest first, if the policy follows spent funds.
+    payments: List[PaymentPart]  # The payments and fees to return; by default all that is left of each.
+    trail: List[PaymentPart] = ()  # Later payments that passed the money on, if the policy follows spent funds. Each payee returns the amount in place of its payer; by default as much as that payer lacks.
+    value_date: Date | None = None  # The date for which it counts in the books, not before that of any of the payments. It also requires the accountant role. If absent, it is the date of the block.
+    overdraw: List[WalletId] = ()  # The wallets whose shortfall becomes an overdraft, such as a loan. They require a policy with credit, and the issuer role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionSetPolicy:
-    "Changes the policy within the limits of the charter. Requires the governor role."
+    "Changes the policy within the limits of the charter. Requires the governor role, and to raise the supply cap or enable credit also the issuer role."
     token: TokenId  # The token.
     policy: Policy  # The complete new policy.
 
@@ -299,36 +334,52 @@ class AdminActionAudit:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionSeize:
-    "Takes an amount from a wallet, and releases the wallet's holds if its balance is too small. Requires the reverser role and a seizable token."
+    "Takes an amount from a wallet, and from its holds as far as its balance is too small. Requires the reverser role and a seizable token."
     token: TokenId  # The token.
     from_: WalletId  # The wallet that the money is taken from.
     to: WalletId  # The receiving wallet.
     amount: Amount  # The amount.
+    loss: Loss | None = None  # The payment or claim that it makes good, and against which it counts. The receiving wallet must be its payer or creditor.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class AdminActionReversePart:
-    "Undoes an amount of a payment, or of each payment in a trail that passed it on. The last wallet returns the amount to the first. The operation must carry the transactions' inclusion proofs. Requires the reverser role, and for a trail the clawback policy `follow`."
+class AdminActionReinstate:
+    "Pays back what reversals took of payments, as after a dispute that the payee has won. What the payee only owes is cancelled instead. The operation must carry the inclusion proofs of the payments' transactions. Requires the reverser role."
     token: TokenId  # The token.
-    transactions: List[TransactionId]  # The transactions, oldest first.
-    wallets: List[WalletId]  # The payer in the first transaction, and then the payee in each. Each payee but the last is the payer in the next transaction.
-    amount: Amount  # The amount.
-    posting: int | None = None  # The number of the payment in the first transaction, as in its id. If absent, the amount is taken from that transaction's payments between the two wallets, in order.
+    payments: List[PaymentPart]  # The payments and fees that stand again; by default all that was reversed of each.
+    value_date: Date | None = None  # The date for which it counts in the books, not before that of any of the payments. It also requires the accountant role. If absent, it is the date of the block.
+    overdraw: List[WalletId] = ()  # The wallets whose shortfall becomes an overdraft, such as a loan. They require a policy with credit, and the issuer role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionClosePeriod:
-    "Closes the books up to a date that is over, for good, and commits to their trial balance. Requires the accountant role."
+    "Closes the books up to a date that is over, for good, and records their trial balance. Requires the accountant role."
     token: TokenId  # The token.
     through: Date  # The last date of the period.
     height: int  # The height at which the trial balance was computed. The action fails if something was back-dated since.
     trial_balance: Hash  # The digest of the trial balance as of that date.
+    lines: List[ClosingLine]  # Its lines, by account and then by category, without those that are zero.
 
-AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReversePart | AdminActionClosePeriod  # An administrative action, which requires a role.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionCancelClaim:
+    "Cancels what is still owed on a claim. That amount stays reversed, so that it cannot go back a second time. Requires the reverser role."
+    token: TokenId  # The token.
+    claim: ClaimId  # The claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionBook:
+    "Makes an entry of the bank's own, such as a loan, a write-off or a correction. It has no fee or limits, and can overdraw the debited wallet if the policy permits credit. Requires the issuer role, the approval of that wallet's owner, and for a value date the accountant role."
+    token: TokenId  # The token.
+    from_: WalletId  # The wallet that is debited.
+    to: WalletId  # The wallet that is credited.
+    amount: Amount  # The amount.
+    value_date: Date | None = None  # The date for which it counts in the books. If absent, the day on which it is executed.
+
+AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReinstate | AdminActionClosePeriod | AdminActionCancelClaim | AdminActionBook  # An administrative action, which requires a role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reason:
     "The justification of an administrative action."
     code: str  # 1 to 16 characters of `A`-`Z`, `0`-`9`, `_`, such as `COURT_ORDER`.
-    reference: str = ''  # A case number or similar, of at most 64 bytes. It is public and permanent, so it must not contain personal data.
+    reference: str = ''  # A case number or similar, of at most 64 bytes. It is permanent, so it must not contain personal data.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ActionRequest:
@@ -377,6 +428,7 @@ class Header:
     fees: List[TokenAmount]  # Fees collected in the block.
     supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id.
     sub_blocks: List[SubBlock]  # The blocks of the sub-chains in order of their partitions; none unless the chain is split.
+TransactionId: TypeAlias = Hash  # The digest of a transaction's body, which its author signs.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SpentState:
@@ -406,56 +458,6 @@ class Receipt:
     rows: int  # Number of new record versions.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class UserRecord:
-    "A version of a user."
-    id: UserId  # The user id.
-    version: int  # Version number, starting at 1.
-    access: Access  # The user's keys.
-    sponsor: UserId  # The user who registered this one; the user itself if self-registered or created by the genesis.
-    previous: Hash  # Hash of the previous version, or zero.
-    transaction: Hash  # Hash of the record of the transaction that created this version.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class WalletRecord:
-    "A version of a wallet."
-    id: WalletId  # The wallet id.
-    version: int  # Version number, starting at 1.
-    owner: UserId  # The user who owns the wallet.
-    number: int  # Wallet number among the owner's wallets.
-    previous: Hash  # Hash of the previous version, or zero.
-    transaction: Hash  # Hash of the record of the transaction that created this version.
-    owner_record: Hash  # Hash of the owner's record when this version was created.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ScheduledPolicy:
-    "A policy change that has been announced but is not in force yet."
-    policy: Policy  # The new policy.
-    from_ms: int  # Ledger time at which it takes effect.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class TokenRules:
-    "The policies of a token. A token with the default charter has none."
-    charter: Policy  # The policy at creation, which bounds every later policy.
-    policy: Policy  # The policy in force, unless `coming` has taken effect.
-    scheduled_policy: ScheduledPolicy | None = None  # An announced policy change.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class TokenRecord:
-    "A version of a token."
-    id: TokenId  # The token id.
-    version: int  # Version number, starting at 1.
-    symbol: str  # Short unique name.
-    name: str  # Long name.
-    decimals: int  # Decimal places.
-    issuer: UserId  # The user who issues and redeems the token.
-    issued: Amount  # Total ever issued.
-    redeemed: Amount  # Total ever redeemed.
-    rules: TokenRules | None = None  # Charter and policy; absent if the charter is the default policy.
-    previous: Hash  # Hash of the previous version, or zero.
-    transaction: Hash  # Hash of the record of the transaction that created this version.
-    issuer_record: Hash  # Hash of the issuer's record when this version was created.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class StateExtra:
     "The optional amounts of a wallet state besides its balance. Omitted if all are zero."
     reserved: Amount  # Amount on hold; not included in the balance.
@@ -477,214 +479,155 @@ class WalletStateRecord:
     wallet_record: Hash  # Hash of the wallet's record when this version was created.
     journal: Hash  # Hash of the `StateJournal`: the postings that led to this version.
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Links:
-    "Version and hash links of a record."
-    version: int  # Version number, starting at 1.
-    previous: Hash  # Hash of the previous version, or zero.
-    transaction: Hash  # Hash of the record of the transaction that created this version.
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split", "import", "settlement", "booking"]  # The rule by which money moved.
+NettingId: TypeAlias = str  # The id of a netting among a set of members in one token. Text form `kjn1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PendingStatusPosted:
-    "It ended with a capture. This amount was paid in all, and the rest was released."
-    value: Amount
-
-PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a hold.
+class AccountBalance:
+    "A wallet's balance less its overdraft."
+    value: WalletId
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PendingRecord:
-    "A hold: money that is set aside for a later payment."
-    id: PendingId  # The id of the hold.
-    links: Links  # Version and hash links.
+class AccountReserved:
+    "A wallet's held funds."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountNetting:
+    "The funds that a netting holds for its members."
+    value: NettingId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountInterbank:
+    "A wallet at another bank. Money that goes there is redeemed, and money that comes from there is issued, so this is part of the issuance account."
+    token: TokenId  # The other bank's token.
+    wallet: WalletId  # The wallet that pays or is paid in that token.
+
+Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting | AccountInterbank  # An account of the journal, in one token.
+OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
+Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
+BridgeId: TypeAlias = str  # The id of a bridge to an EVM chain. Text form `kjg1…`.
+PaymentRequestId: TypeAlias = str  # The id of a payment request. Text form `kjr1…`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterestPeriod:
+    "The days for which interest accrues. Both are included."
+    first: Date  # The first day.
+    last: Date  # The last day.
+
+Side: TypeAlias = Literal["debit", "credit"]  # The side of a posting that an account is on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccruedPeriod:
+    "The days for which a posting books interest, with what its reversal needs to free them again."
+    period: InterestPeriod  # The days.
+    side: Side  # The side whose balances bore the interest: the payee's credit, or the payer's debit.
+    previous: Date | None = None  # The last day for which interest had accrued on that side before.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPending:
+    "A hold."
+    value: PendingId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBundle:
+    "A bundle."
+    value: BundleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemSchedule:
+    "A schedule."
+    value: ScheduleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemAction:
+    "An administrative action."
+    value: ActionId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemClaim:
+    "A claim."
+    value: ClaimId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPayment:
+    "The payment that is refunded, or that a seizure makes good."
+    value: PaymentId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemOrder:
+    "An order."
+    value: OrderId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemContract:
+    "The contract that the operation called or deployed."
+    value: Address
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemBridge:
+    "A bridge."
+    value: BridgeId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemRequest:
+    "A payment request."
+    value: PaymentRequestId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemPeriod:
+    "The period whose interest is paid or reversed."
+    value: AccruedPeriod
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest | ItemPeriod  # The object that caused a posting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Posting:
+    "A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution."
+    operation: int  # Zero-based index of the operation that caused the posting.
+    kind: PostingKind  # The rule that moved the money.
     token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount after all increases and decreases, including what has been captured.
-    fee: Amount  # The additional amount for the fee, including what has been paid.
-    created_ms: int  # Ledger time of creation.
-    expires_ms: int  # Last ledger time at which the payment can be captured.
-    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
-    chain: PendingId  # The first payment of its chain; its own id if it is not linked.
-    members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
-    reference: str  # Payment reference.
-    status: PendingStatus  # The current status.
-    tolerance: Amount  # How much the last capture may exceed what is on hold.
-    captured: Amount  # The part of `amount` that has been captured.
-    fee_paid: Amount  # The part of `fee` that has been paid.
-    counted: Amount  # The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards the payer's limit for that day.
-    counted_ms: int  # Ledger time at which money was last set aside.
-    changes: int  # Number of changes after which it stayed open.
-    disputed: bool  # Whether the payer revoked its standing authority between the first version and this one.
+    from_: Account  # The account that is debited.
+    to: Account  # The account that is credited.
+    amount: Amount  # The amount; never zero.
+    reference: str  # The payment's reference, or empty.
+    item: Item | None = None  # The object that caused the posting, if any.
+    value_date: Date | None = None  # The date for which it counts in the books. If absent, that is the date of its block.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BundleParty:
-    "A party to an on-ledger bundle."
-    user: UserId  # The user.
-    agreed: bool  # Whether the party has agreed.
-
-BundleStatus: TypeAlias = Literal["open", "done", "declined"]  # The status of a bundle.
+class NumberedPosting:
+    "A posting with its number in its transaction."
+    number: int  # Zero-based index among all postings of the transaction.
+    posting: Posting  # The posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class BundleRecord:
-    "An atomic multi-party payment whose approvals are collected on the ledger."
-    id: BundleId  # The bundle id.
-    links: Links  # Version and hash links.
-    proposer: UserId  # The user who proposed the bundle.
-    parties: List[BundleParty]  # All parties, including the proposer, in ascending order of id.
-    conditions: List[Condition]  # The conditions that must hold when the last party agrees.
-    legs: List[Leg]  # The payments, in execution order.
-    expires_ms: int  # Last ledger time at which a party can agree.
-    status: BundleStatus  # The current status.
+class StateEvidence:
+    "Inclusion proof of a wallet state that a transaction wrote, and so of its postings."
+    index: int  # Zero-based index of the state among the receipt's rows.
+    path: List[Hash]  # RFC 6962 path from the state to the receipt's rows root, lowest first.
+    state: WalletStateRecord  # The state after the transaction.
+    postings: List[NumberedPosting]  # All postings of the transaction that touch the state, which commits to them.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ScheduleAttempt:
-    "One attempt to make a scheduled payment."
-    due_ms: int  # The due date, as ledger time.
-    at_ms: int  # Ledger time of the attempt.
-    result: ResultCode  # The result of the attempt.
+class ReversalEvidence:
+    "Inclusion proof of postings of a transaction, verifiable against its block's header hash. A reversal carries one for each transaction."
+    header: Header  # Header of the block.
+    record: TransactionRecord  # The transaction record, which contains the position in the block.
+    receipt: Receipt  # The transaction's receipt.
+    path: List[Hash]  # RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the block.
+    states: List[StateEvidence]  # Wallet states that the transaction wrote. The payer's or the payee's proves a posting, and the others can be left out.
 
-ScheduleStatus: TypeAlias = Literal["active", "ended", "stopped", "cancelled", "waiting"]  # The status of a scheduled payment.
+DayCount: TypeAlias = Literal["act_365", "act_360", "act_act", "thirty_e_360"]  # The fraction of a year that a day counts for.
 
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ScheduleRecord:
-    "A one-off or recurring scheduled payment."
-    id: ScheduleId  # The schedule id.
-    links: Links  # Version and hash links.
-    payer: UserId  # The owner of the paying wallet.
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # Receiving wallet.
-    amount: Amount  # Amount of each payment.
-    first_ms: int  # First due date, as ledger time.
-    every: Recurrence | None = None  # The period; absent for a one-off payment.
-    times: int | None = None  # Total number of due dates; unlimited if absent.
-    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
-    reference: str  # Payment reference.
-    date: int  # Zero-based index of the current due date.
-    tries: int  # Number of attempts made for the current due date.
-    failures: int  # Number of failed attempts since the last successful payment.
-    next_ms: int  # Ledger time of the next attempt.
-    paid: int  # Number of successful payments.
-    last_attempt: ScheduleAttempt | None = None  # The latest attempt.
-    status: ScheduleStatus  # The current status.
+Rounding: TypeAlias = Literal["down", "half_up", "half_even", "up"]  # How interest is rounded to the token's smallest unit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class ScopeToken:
-    "A token."
-    value: TokenId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ScopeUser:
-    "A user, for the guardian role."
-    value: UserId
-
-Scope: TypeAlias = ScopeToken | ScopeUser  # The object that a role applies to.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AuthorityRecord:
-    "The holders of a role."
-    scope: Scope  # The token or user that the role applies to.
-    role: Role  # The role.
-    links: Links  # Version and hash links.
-    holders: List[UserId]  # The holders, in ascending order.
-    threshold: int  # Number of holders who must approve an action.
-    delay_ms: int  # Delay between approval and execution of an action, in milliseconds. Zero except for guardians.
-ActionId: TypeAlias = str  # The id of an administrative action. Text form `kja1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ActionStatusWaiting:
-    "Approved; `finish_action` can execute it from this ledger time on."
-    value: int
-
-ActionStatus: TypeAlias = Literal["proposed", "done", "rejected"] | ActionStatusWaiting  # The status of an administrative action.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ActionRecord:
-    "An administrative action with its approvals and outcome, which serves as the audit trail."
-    id: ActionId  # The action id.
-    links: Links  # Version and hash links.
-    action: AdminAction  # The action.
-    reason: Reason  # The justification.
-    maker: UserId  # The user who proposed the action.
-    approved_by: List[UserId]  # The holders who approved, in order of approval, including the maker.
-    rejected_by: UserId | None = None  # The user who rejected the action, if any.
-    expires_ms: int  # Last ledger time at which holders can approve.
-    authority: Hash  # Hash of the authority record before the action's latest change. Zero if the issuer holds the role by default, or if the token was created in the same transaction.
-    token_record: Hash  # Hash of the token record, with its policy, before the action's latest change. Zero for actions on users.
-    status: ActionStatus  # The current status.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class TermsRecord:
-    "The terms that the approver set for a wallet in one token."
-    wallet: WalletId  # The wallet.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
-    class_: int  # The wallet's class.
-    credit: Amount  # Credit limit: the maximum overdraft.
-    floor: Amount  # Minimum balance that must remain in the wallet.
-    action: ActionId  # The action that set these terms.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Freeze:
-    "An active freeze."
-    direction: Direction  # The payments that are blocked.
-    until_ms: int | None = None  # Last ledger time at which the freeze applies; indefinite if absent.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class FreezeRecord:
-    "The freeze status of a target."
-    token: TokenId  # The token.
-    target: FreezeTarget  # The target.
-    links: Links  # Version and hash links.
-    freeze: Freeze | None = None  # The freeze; `None` after it was lifted.
-    action: ActionId  # The action that created this version.
-    reason: Reason  # The justification, copied from the action.
-
-ReversalKind: TypeAlias = Literal["reversed", "followed", "partial"]  # The part that a transaction played in a reversal.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ReversalMove:
-    "The effect on one wallet of reversing one transaction."
-    wallet: WalletId  # The wallet.
-    undone: Hash  # Hash of the wallet state that the transaction created and that is undone.
-    taken: Amount  # Amount that the transaction had credited to the wallet and that is clawed back.
-    given: Amount  # Amount that the transaction had debited from the wallet and that is refunded.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ReversalRecord:
-    "The reversal or clawback of a transaction in one token. There is at most one per transaction and token, and each further reversal of the transaction adds to it."
-    original: TransactionId  # The original transaction.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    kind: ReversalKind  # What the latest reversal did with the transaction.
-    original_record: Hash  # Hash of the original transaction's record.
-    token_record: Hash  # Hash of the token record, with its policy, before the reversal.
-    action: ActionId  # The action that ordered the latest reversal, which records the authority and the reason.
-    moves: List[ReversalMove]  # The effect of all reversals on each wallet. Following adds the amounts that were passed on.
-ClaimId: TypeAlias = str  # The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ClaimRecord:
-    "A debt that a wallet owes after a reversal."
-    id: ClaimId  # The claim id.
-    links: Links  # Version and hash links.
-    token: TokenId  # The token.
-    debtor: WalletId  # The wallet that owes.
-    creditor: WalletId  # The wallet that is owed.
-    amount: Amount  # The original amount.
-    paid: Amount  # Amount repaid so far.
-    action: ActionId  # The reversal action that created the claim.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AttributeRecord:
-    "A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger."
-    user: UserId  # The user.
-    name: str  # Name, such as `legal_name`.
-    links: Links  # Version and hash links.
-    commitment: Hash  # `money::attribute_commitment`.
-    custodian: UserId  # The user who stores the attribute and reports its erasure.
-    erased_ms: int | None = None  # Ledger time at which the custodian declared the attribute erased.
+class InterestTerms:
+    "What determines the interest on a series of balances."
+    period: InterestPeriod  # The period, of 1 … `PERIOD_DAYS_MAX` days.
+    rate_ppm: int  # Annual rate, in parts per million.
+    day_count: DayCount  # The day count.
+    rounding: Rounding  # The rounding rule.
 
 MemberKind: TypeAlias = Literal["executor", "witness"]  # The kind of a member.
 
@@ -718,24 +661,11 @@ class NodeCertificate:
     api: str  # URL of the node's HTTP API.
     attestor: Attestor | None = None  # The attestor of the node's sentinel. Without it, attestation reports cannot be attributed to the node.
 
-MemberStatus: TypeAlias = Literal["voting", "standby", "left", "ejected", "quarantined", "removed"]  # The status of a member.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Member:
-    "A member and its status."
-    certificate: NodeCertificate  # Keys and addresses.
-    status: MemberStatus  # The member's status.
-    since_epoch: int  # The epoch since which the member has had this status.
-    reason: str  # The reason for the status; may be empty.
-    protocol: int  # The newest protocol version that the member supports, as it last announced.
-
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Measurement:
     "A binary that nodes may run."
     binary_hash: Hash  # SHA-256 of the executable file.
     note: str  # Free-form description, such as the version and who built it.
-
-FinalityMode: TypeAlias = Literal["majority", "byzantine"]  # The fault model of certificates. The genesis fixes it for the life of the ledger.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Quorum:
@@ -744,29 +674,119 @@ class Quorum:
     executors: int  # Number of executors among them.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class QuorumRules:
-    "The quorum rules of one epoch. `Membership::quorum` applies them."
-    finality: FinalityMode  # The finality mode of the genesis.
-    floor: Quorum  # The minimum for every certificate of this epoch.
-    base: Quorum | None = None  # The value at which the floor was last set, if it follows the size of the cluster; removals do not take it lower. `None` for a fixed floor.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class UpgradeLock:
     "The lock of an upgrade in progress. While it is held, no other upgrade can begin, and neither the allowed binaries nor the protocol version can change."
     binary_hash: Hash  # SHA-256 of the executable file that is being rolled out, or rolled back.
     holder: str  # Who restarts the members, such as the name of the operator's machine.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class Membership:
-    "The membership of one epoch."
-    epoch: int  # The epoch; 0 is the genesis membership.
-    links: Links  # Hash links. Each epoch has its own row, so this is version 1 with no previous version.
-    height: int  # Height of the block that created this membership. It applies to the blocks above.
-    members: List[Member]  # All current and former members, indexed by member number.
-    measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
-    rules: QuorumRules  # The finality mode and the quorum floor.
-    protocol: int  # The protocol version of the blocks above.
-    upgrade: UpgradeLock | None = None  # The upgrade in progress, if there is one.
+class MembershipChangeAdmit:
+    "Admits a node, which stays on standby until it requests its vote."
+    certificate: NodeCertificate  # Keys and addresses.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeRemove:
+    "Removes a member permanently."
+    member: int  # Member number.
+    reason: str  # The reason for the removal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeReadmit:
+    "Returns a quarantined member to standby."
+    member: int  # Member number.
+    reason: str  # The cause that was found and fixed.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeAllow:
+    "Adds a binary to the allow-list."
+    measurement: Measurement  # The binary.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeDisallow:
+    "Removes a binary from the allow-list."
+    binary_hash: Hash  # SHA-256 of the executable file.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeSetFloor:
+    "Sets the quorum floor."
+    floor: Quorum | None = None  # The new floor. `None` restores the rule of the genesis.
+    reason: str  # The reason for the change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeBeginUpgrade:
+    "Takes the upgrade lock."
+    lock: UpgradeLock  # The lock.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeEndUpgrade:
+    "Releases the upgrade lock."
+    lock: UpgradeLock  # The lock that must be held, so that a late transaction cannot end another upgrade.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MembershipChangeActivateProtocol:
+    "Activates a newer protocol version, which every member must support. It cannot be undone."
+    version: int  # The version.
+
+MembershipChange: TypeAlias = MembershipChangeAdmit | MembershipChangeRemove | MembershipChangeReadmit | MembershipChangeAllow | MembershipChangeDisallow | MembershipChangeSetFloor | MembershipChangeBeginUpgrade | MembershipChangeEndUpgrade | MembershipChangeActivateProtocol  # A membership change that the governors order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Vote:
+    "A voter's signature over a header, with its response to the block's integrity challenge."
+    voter: int  # Member number of the voter.
+    answer: Hash  # The response of the voter's sentinel to the block's challenge (`integrity_answer`).
+    signature: bytes  # Ed25519 signature over `vote_digest`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Certificate:
+    "A quorum certificate: enough votes for one header to make its block final."
+    epoch: int  # Epoch of the membership that voted; 0 is the genesis membership.
+    votes: List[Vote]  # The votes, in ascending order of voter.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeLeave:
+    "A voter shuts down gracefully. Signed by that voter."
+    member: int  # Member number.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeRejoin:
+    "A member that is on standby, left or was ejected has caught up and votes again. Signed by that member."
+    member: int  # Member number.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeEject:
+    "Ejects voters that were unreachable for the configured time. Signed by a quorum of the voters, which must not include the ejected ones."
+    members: List[int]  # Member numbers, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeQuarantine:
+    "Quarantines a voter that signed a header other than the certified one at a height of this epoch. Its own vote is the proof, so no other signature is needed."
+    height: int  # The height.
+    voted: Hash  # Hash of the header that the voter signed.
+    vote: Vote  # The conflicting vote.
+    certified: Hash  # Hash of the certified header.
+    certificate: Certificate  # The certificate of that header.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeRecover:
+    "Replaces the voters after a quorum was lost for good. It has no signatures: its block is valid only with a recovery certificate, which the governors sign."
+    keep: List[int]  # Numbers of the members that remain and vote, in ascending order. All others are removed.
+    admit: List[NodeCertificate]  # New members, which vote at once.
+    floor: Quorum | None = None  # The new quorum floor. Without it, the floor follows the size of the cluster.
+    reason: str  # The reason for the recovery.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeSupport:
+    "A member was upgraded or rolled back, and supports other protocol versions than before. Signed by that member."
+    member: int  # Member number.
+    protocol: int  # The newest version that its binary supports.
+
+Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine | NoticeRecover | NoticeSupport  # A status change that members request for themselves or for others. The ledger verifies their signatures.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NoticeSignature:
+    "A member's signature on a notice."
+    member: int  # Member number of the signer.
+    signature: bytes  # Ed25519 signature of the member's sentinel over `notice_digest`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class NumericBounds:
@@ -1108,909 +1128,6 @@ class TableGrant:
     rights: int  # Non-zero bit set of `RIGHT_…` flags.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class LeaseStateIndexing:
-    "The rows from this key on are still to be indexed for new constraints."
-    value: RowKey
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LeaseStateChecking:
-    "The rows from this key on are still to be checked."
-    value: RowKey
-
-LeaseState: TypeAlias = Literal["writing", "checked", "published", "aborted"] | LeaseStateIndexing | LeaseStateChecking  # The progress of a lease in one relation.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Lease:
-    "One relation's part of a lease. While it exists, nobody else changes the relation's rows."
-    id: TransactionId  # The transaction that began the lease.
-    holder: UserId  # The author of that transaction, who must sign all further steps.
-    tag: int  # The tag of the staged rows: the version of the relation's record that began the lease.
-    relations: List[RelationId]  # All relations of the lease, in ascending order. They are published or aborted together.
-    expires_ms: int | None = None  # In the first of those, the ledger time at which the lease is aborted.
-    kind: RelationKind  # While the lease is open, the definition that the relation has once it is published.
-    checks_all: bool  # Whether the rows that are not staged must be validated against that definition.
-    has_rows: bool  # Whether any row was staged.
-    has_replaced: bool  # Whether any staged row replaces a live one.
-    state: LeaseState  # The progress.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Purge:
-    "The progress of cleaning up a table's rows, which the ledger does in steps."
-    from_: RowKey  # All rows below this key are done.
-    due_ms: int  # Ledger time from which the next step is due.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RelationRecord:
-    "A version of a relation."
-    number: RelationId  # The relation id, assigned in order of creation from 1.
-    links: Links  # Version and hash links.
-    schema: str  # The SQL schema that contains the relation.
-    name: str  # Name, unique in its schema among relations that are not dropped.
-    owner: UserId  # The owner, who may alter the relation and has all permissions.
-    creator: UserId  # The user who created the relation, whose quota holds it.
-    kind: RelationKind  # The kind and definition.
-    grants: List[TableGrant]  # Grants in ascending order of user, with the grant to all users first.
-    comment: str | None = None  # The comment.
-    dropped: bool  # Whether the relation does not exist: it was dropped, or the lease that creates it has not been published. Its definition is then empty.
-    lease: Lease | None = None  # The lease under which changes are staged.
-    purge: Purge | None = None  # The progress of cleaning up the rows after a drop or a lease.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ReplacedRow:
-    "The live row that a staged version replaces."
-    writer: UserId  # The author of the values.
-    values: List[Value]  # The values.
-    references: List[Hash]  # The hash links.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RowOriginStaged:
-    "Under a lease. It takes effect if and when that is published."
-    tag: int  # The lease's tag.
-    replaced: ReplacedRow | None = None  # The live row that it replaces.
-
-RowOrigin: TypeAlias = Literal["direct", "confirmed", "restored"] | RowOriginStaged  # How a row version came about.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RowRecord:
-    "A version of a row."
-    relation: RelationId  # The table.
-    key: RowKey  # The `row_key`.
-    links: Links  # Version and hash links.
-    writer: UserId  # The author of the values, whose storage quota holds them.
-    values: List[Value] | None = None  # Values by column, without the columns that were added later. `None` marks a deleted row. Readers use `RowRecord::visible`, because these may be unpublished.
-    references: List[Hash]  # Hash links: the table's record, then the row that each foreign key references, in constraint order (zero if none).
-    origin: RowOrigin  # How this version came about.
-NettingId: TypeAlias = str  # The id of a netting among a set of members in one token. Text form `kjn1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NettingTimeouts:
-    "The time limits of a round's phases, in milliseconds."
-    gathering_ms: int  # Time limit for posting tallies.
-    proving_ms: int  # Time limit for posting proofs, counted from the last change to the statement to prove.
-    round_ms: int  # Time from the opening of a round to its settlement deadline, after which the next round can open.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NettingRecord:
-    "A netting and its latest round."
-    id: NettingId  # The netting id.
-    links: Links  # Version and hash links.
-    token: TokenId  # The token.
-    roster: Hash  # Digest of the context and the members. Signatures between members are bound to it.
-    context: Hash  # Digest of the members' off-ledger agreement.
-    members: int  # Number of members.
-    timeouts: NettingTimeouts  # Time limits of each round.
-    held: Amount  # Total funds of all members.
-    round: int  # Number of rounds opened so far.
-    opened_ms: int  # Ledger time at which the latest round opened.
-    message_counts: List[int]  # Number of messages that each member has posted in the latest round.
-    settled: int  # Number of settlements so far.
-    settlement: Hash  # Root over the content of the latest settlement; zero if there is none.
-    excluded: List[int]  # The members that the token's rules have excluded from the latest round, in ascending order.
-    wound_down_ms: int | None = None  # Ledger time at which the issuer wound the netting down, if it has.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NettingMember:
-    "A member of a netting. Its index in the member list is its number."
-    user: UserId  # The ledger user who posts messages, deposits and withdraws for this member.
-    key: PublicKey  # Ed25519 key that signs the member's obligations.
-    agreement_key: bytes  # X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
-Commitment: TypeAlias = bytes  # A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SettledObligations:
-    "The settled part of one member's obligations to another."
-    to: int  # Number of the creditor member.
-    count: int  # Number of settled obligations.
-    total: Commitment  # Commitment to their sum.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EncryptedOpening:
-    "The amount and blinding factor of a member's balance, encrypted with the member's own key, so that it can recover them from the ledger."
-    nonce: Commitment  # The balance after the member's latest settlement. Zero before the first one, when nothing is encrypted.
-    amount: int  # The amount plus a key stream, modulo 2⁶⁴. The ledger adds deposits and subtracts withdrawals.
-    blinding: bytes  # The blinding factor XOR a key stream. JSON form: 64 hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NettingAccount:
-    "A member's account in a netting."
-    netting: NettingId  # The netting.
-    number: int  # The member's number.
-    links: Links  # Version and hash links.
-    member: NettingMember  # The member's user and keys.
-    balance: Commitment  # Commitment to the member's balance.
-    settled_obligations: List[SettledObligations]  # The member's settled obligations, in ascending order of creditor.
-    wallet: WalletId  # The only wallet that the member pays in from and out to: its user's wallet number 0. The token's rules for this wallet apply to the hidden balance too.
-    opening: EncryptedOpening  # The opening of `balance`, which only the member can decrypt.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NettingLimit:
-    "A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set."
-    token: TokenId  # The token.
-    from_: WalletId  # The wallet that the limit applies to.
-    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
-    links: Links  # Version and hash links.
-    max_amount: Amount | None = None  # The limit as set; `None` if it was lifted.
-    remaining: Amount  # The remaining allowance: the limit minus payments made since, plus payments received.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Quotas:
-    "One amount for each `Resource`: either limits or usage."
-    users: int  # Other users that the user has registered.
-    wallets: int  # Wallets opened, not counting any user's wallet number 0.
-    tokens: int  # Tokens created.
-    attributes: int  # Attributes created.
-    schedules: int  # Active schedules that pay from the user's wallets.
-    pending_payments: int  # Open holds from the user's wallets.
-    bundles: int  # Open bundles that the user proposed.
-    proposals: int  # Undecided administrative actions that the user proposed.
-    relations: int  # Tables and views that the user created and that are not dropped.
-    storage_bytes: int  # Estimated memory, in bytes, of the rows that the user has caused the ledger to keep.
-    log_bytes: int  # Bytes that the user's failed and other chargeable transactions have added to the log. Usage falls by the limit in every hour.
-
-Resource: TypeAlias = Literal["users", "wallets", "tokens", "attributes", "schedules", "pending_payments", "bundles", "proposals", "relations", "storage_bytes", "log_bytes"]  # Something of which a user may hold only a limited amount.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class QuotaOverride:
-    "A limit that an operator set for one user in place of the genesis default."
-    resource: Resource  # The resource.
-    limit: int  # The limit, at most `QUOTA_MAX`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class QuotaRecord:
-    "A user's usage and individual limits. A user who never had either has no such record."
-    user: UserId  # The user.
-    links: Links  # Version and hash links.
-    used: Quotas  # The current usage.
-    overrides: List[QuotaOverride]  # The individual limits, in ascending order of resource.
-    log_charged_ms: int  # The ledger time as of which the usage of `log_bytes` is stated; 0 if there was none yet.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SuspensionRecord:
-    "The latest suspension or resumption of a user."
-    user: UserId  # The user.
-    links: Links  # Version and hash links.
-    suspended: bool  # Whether the user is suspended; `false` after it was resumed.
-    since_ms: int  # Ledger time of the change.
-    operator: UserId  # The operator who made the change.
-    reason: Reason  # The justification.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LabelSubjectUser:
-    "A user."
-    value: UserId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LabelSubjectWallet:
-    "A wallet."
-    value: WalletId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LabelSubjectPayment:
-    "The payments of one operation."
-    transaction: TransactionId  # The transaction.
-    operation: int  # Zero-based index of the operation.
-
-LabelSubject: TypeAlias = LabelSubjectUser | LabelSubjectWallet | LabelSubjectPayment  # A user, wallet or payment that has a label.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class LabelRecord:
-    "The label of a user or wallet. The label of a payment stays in its transaction."
-    subject: LabelSubject  # The user or wallet.
-    links: Links  # Version and hash links.
-    namespace: UserId  # The user who set the label.
-    external_id: str | None = None  # The subject's id in that user's own systems.
-    category: str | None = None  # The category, such as `merchant`.
-    metadata: Mapping[str, str]  # Free-form pairs.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ExternalIdRecord:
-    "The permanent assignment of an external id."
-    namespace: UserId  # The user who assigned the id.
-    external_id: str  # The external id.
-    links: Links  # Version and hash links.
-    subject: LabelSubject  # What the id names.
-PaymentId: TypeAlias = str  # The id of a payment: a posting of a transaction. Text form `<64 hexadecimal digits>-<number>`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RefundRecord:
-    "What refunds and partial reversals have returned of one payment. A payment without either has no such record."
-    payment: PaymentId  # The payment.
-    links: Links  # Version and hash links.
-    token: TokenId  # The token.
-    payer: WalletId  # The wallet that made the payment.
-    payee: WalletId  # The wallet that received the payment.
-    paid: Amount  # The amount of the payment, without its fee.
-    refunded: Amount  # The sum of its refunds, without those that were reversed.
-    reversed: Amount  # The sum of its partial reversals. Together with `refunded`, at most `paid`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ClosureRecord:
-    "The closure of a wallet. A wallet that was never closed has no such record."
-    wallet: WalletId  # The wallet.
-    links: Links  # Version and hash links.
-    closed: bool  # Whether the wallet is closed; `false` after a reversal has returned money to it.
-    since_ms: int  # Ledger time of the change.
-ClientId: TypeAlias = str  # The id of the light client that one zone keeps of another. Text form `kjz1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ClientTrust:
-    "The point from which a client follows its peer, and what it demands of each certificate."
-    epoch: int  # The peer's epoch.
-    membership: Hash  # Hash of the record of that epoch's membership, as in a header's `membership_hash`.
-    height: int  # Only headers above this height count, whether to prove rows or to freeze the client.
-    required: Quorum  # The signers that every certificate needs, even if the peer lowers its own floor.
-    trusting_period_ms: int  # The client expires if its newest header is older than this, in milliseconds.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ClientRecord:
-    "The light client of another zone, with the counters of the packets sent to it."
-    id: ClientId  # The client id.
-    links: Links  # Version and hash links.
-    name: str  # This ledger's unique name for the peer, such as `retail`.
-    peer: ChainId  # Chain id of the peer.
-    counterparty: ClientId  # The id of the peer's client of this ledger.
-    trust: ClientTrust  # What is trusted. Its epoch and membership advance with the peer's.
-    height: int  # Height of the newest verified header; the trusted height before the first.
-    header: Hash  # Hash of that header; zero before the first.
-    updated_ms: int  # The start of the trusting period: the time of that header, or of the registration or revival if that is later.
-    frozen_height: int | None = None  # The height at which the peer certified two headers, if the client is frozen.
-    slots: int  # Maximum number of packets in flight to the peer.
-    slots_used: int  # All slots that have ever held a packet are below this number.
-    next_slot: int  # The slot that the next packet tries first.
-    next_sequence: int  # The sequence of the next packet, starting at 1.
-    in_flight: int  # Number of packets sent and neither acknowledged nor timed out.
-    received: int  # Number of packets received from the peer.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Payload:
-    "What one application sends to another."
-    source_port: str  # The sending application.
-    destination_port: str  # The receiving application.
-    version: str  # The version of the application's protocol.
-    encoding: str  # The encoding of `value`, as a media type.
-    value: bytes  # The application's data. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Packet:
-    "An IBC v2 packet with one payload."
-    sequence: int  # The packet's number among those of its source client, starting at 1.
-    source_client: ClientId  # The sender's client of the receiver.
-    destination_client: ClientId  # The receiver's client of the sender.
-    timeout_s: int  # The receiver's ledger time from which the packet can no longer be received, in seconds since 1970-01-01 UTC.
-    payload: Payload  # The content.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Acknowledgement:
-    "The receiving application's answer to a packet."
-    result: ResultCode  # `ok`, or the reason why the packet was refused and had no effect.
-    value: bytes  # The application's data, or the universal error acknowledgement if the packet was refused. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class PacketStatusAcknowledged:
-    "The receiver executed or refused the packet."
-    value: Acknowledgement
-
-PacketStatus: TypeAlias = Literal["in_flight", "timed_out"] | PacketStatusAcknowledged  # The status of a packet on its sender.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class PacketRecord:
-    "The latest packet in one of a sender's slots."
-    packet: Packet  # The packet.
-    slot: int  # The slot, among those of the packet's source client.
-    links: Links  # Version and hash links.
-    commitment: Hash  # The IBC v2 commitment to the packet.
-    sender: UserId  # The user whose quota the packet uses while it is in flight; the zero id for nobody.
-    context: bytes  # What the sending application needs to finish the packet, such as an order's goods. It is not part of the packet. JSON form: hexadecimal digits.
-    sent_height: int  # Height of the block that sent the packet.
-    sent_ms: int  # Ledger time of that block.
-    finished_height: int | None = None  # Height of the block that finished the packet.
-    status: PacketStatus  # The current status.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class PacketReceipt:
-    "The latest packet that was received from one of a peer's slots, with its acknowledgement."
-    packet: Packet  # The packet. Its payload is empty if the result is `invalid_packet`.
-    slot: int  # The sender's slot.
-    links: Links  # Version and hash links.
-    acknowledgement: Acknowledgement  # The application's answer.
-    commitment: Hash  # The IBC v2 commitment to the acknowledgement.
-    received_height: int  # Height of the block that received the packet.
-    received_ms: int  # Ledger time of that block.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ZonePermitRecord:
-    "An issuer's permission to use its token in a business zone. A row of the financial zone."
-    client: ClientId  # The client of the business zone.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    allowed: bool  # Whether holders may bind, charge and order. They can always recall.
-    custodian: WalletId | None = None  # The home wallet of the zone's contracts; absent if they were never allowed.
-    contracts: int  # Number of contracts that have a zone wallet in this token.
-    contracts_max: int  # No further contract gets one once there are this many.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ZoneTotals:
-    "All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall."
-    put_in: Amount  # Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
-    taken_out: Amount  # Recalls, refunds, and what reversals and claims took.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SyncStatusDue:
-    "A sync can be sent from this ledger time on, which is zero unless the last one failed."
-    value: int
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SyncStatusSent:
-    "The packet with this sequence is in flight."
-    value: int
-
-SyncStatus: TypeAlias = Literal["synced"] | SyncStatusDue | SyncStatusSent  # How far a business zone is informed of a binding's latest change.
-Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BindingRecord:
-    "A zone wallet in one token. A row of the financial zone."
-    client: ClientId  # The client of the business zone.
-    owner: UserId  # The owner of the zone wallet.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    wallet: WalletId  # The zone wallet.
-    home: WalletId  # The wallet that charges come from and recalls go to. Its freezes, claims, approval and limits also govern the zone wallet.
-    totals: ZoneTotals  # The totals that a sync reports.
-    status: SyncStatus  # How far the business zone is informed.
-    failures: int  # Number of consecutive syncs that failed.
-    error: ResultCode | None = None  # Why the last of them failed.
-    is_bound: bool  # False if the owner has unbound it. Money that still arrives, such as a refund, can only be recalled.
-    contract: Address | None = None  # The business zone's contract for which the owner stands. The home wallet is then that of the custodian.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MirrorTokenRecord:
-    "Marks a token as the mirror of a financial zone's token. A row of the business zone."
-    token: TokenId  # The mirror token.
-    links: Links  # Version and hash links.
-    client: ClientId  # The client of the financial zone.
-    origin: TokenId  # The token's id in the financial zone.
-    wallets: int  # Number of mirror wallets in this token.
-    wallets_max: int  # The limit on `wallets`, which bounds the memory that the financial zone can claim.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MirrorBalance:
-    "What a business zone knows of one binding."
-    token: TokenId  # The mirror token.
-    origin: TokenId  # The token's id in the financial zone.
-    sequence: int  # The sequence of the newest sync that was applied.
-    totals: ZoneTotals  # The totals of that sync.
-    shortfall: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
-    is_bound: bool  # False if the owner has unbound the zone wallet.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MirrorRecord:
-    "A mirror user. A row of the business zone."
-    user: UserId  # The mirror user. For a contract, this is only the key of the row.
-    links: Links  # Version and hash links.
-    client: ClientId  # The client of the financial zone.
-    owner: UserId  # The user's id in the financial zone.
-    wallet: WalletId  # The mirror wallet. That of a contract is the wallet at its address.
-    suspended: bool  # Whether the user is suspended in the financial zone.
-    balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
-    revocations: int  # How often the user has revoked its standing authority in the financial zone.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmAccountRecord:
-    "An account of the EVM: a contract, or an address that has called one."
-    address: Address  # The address.
-    links: Links  # Version and hash links.
-    nonce: int  # The nonce.
-    code_hash: Hash | None = None  # Keccak-256 of the code; absent if there is none.
-    ether: Hash | None = None  # The ether balance as a big-endian word. Only Ethereum's conformance tests have any.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmCodeRecord:
-    "The code of one or more contracts."
-    code_hash: Hash  # Keccak-256 of the code.
-    links: Links  # Version and hash links.
-    code: bytes  # The runtime code. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmStorageRecord:
-    "A storage slot of a contract. A cleared slot keeps its row."
-    address: Address  # The contract.
-    slot: Hash  # The slot, as a big-endian word.
-    links: Links  # Version and hash links.
-    value: Hash  # The value, as a big-endian word.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmLog:
-    "An event that a contract emitted."
-    address: Address  # The contract.
-    topics: List[Hash]  # Up to four topics.
-    data: bytes  # The data. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmCall:
-    "A call or deployment that an operation made."
-    operation: int  # Zero-based index of the operation.
-    from_: Address  # The caller.
-    nonce: int  # The caller's nonce before the call.
-    to: Address | None = None  # The contract that was called; absent for a deployment.
-    created: Address | None = None  # The contract that a successful deployment created.
-    gas_used: int  # The gas used, after refunds.
-    output: bytes  # The first 2,048 bytes of the return or revert data. JSON form: hexadecimal digits.
-    output_bytes: int  # The length of all that data, in bytes.
-    logs: List[EvmLog]  # The events, in order.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class EvmReceiptRecord:
-    "What the contracts of one transaction did."
-    hash: Hash  # The hash of the Ethereum transaction; for any other transaction, its id.
-    links: Links  # Version and hash links.
-    result: ResultCode  # The result of the transaction.
-    calls: List[EvmCall]  # All calls if it succeeded; otherwise only the call that failed, without events.
-BridgeId: TypeAlias = str  # The id of a bridge to an EVM chain. Text form `kjg1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeSigners:
-    "Those whom a bridge trusts to say what happened on the other side."
-    addresses: List[Address]  # The Ethereum addresses of 1 to 16 keys, in ascending order.
-    threshold: int  # How many must sign: more than half.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ForeignBlock:
-    "A final block of a foreign chain."
-    number: int  # The block number.
-    hash: Hash  # The block hash.
-    state_root: Hash  # The state root.
-    time_s: int  # The block's time, in seconds since 1970-01-01 UTC.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeCounters:
-    "How far one side of a bridge has got. Packets are handled in order."
-    sent: int  # Number of packets sent.
-    received: int  # Number of the other side's packets that were received.
-    finished: int  # Number of sent packets whose acknowledgement has arrived.
-
-BridgeHaltReason: TypeAlias = Literal["foreign_fork", "wrong_packet", "governors"]  # Why a bridge has halted.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeHalt:
-    "The halt of a bridge. Nothing crosses until the governors resume it."
-    reason: BridgeHaltReason  # The reason.
-    since_ms: int  # Ledger time at which it began.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeRecord:
-    "A bridge. Its versions are the attested history of the foreign chain."
-    id: BridgeId  # The bridge id.
-    links: Links  # Version and hash links.
-    name: str  # The unique name.
-    chain_id: int  # The EIP-155 id of the foreign chain.
-    contract: Address  # The bridge contract there.
-    escrow: WalletId  # The wallet whose held funds are the escrow. Nobody has its key.
-    signers: BridgeSigners  # The current signers.
-    head: ForeignBlock | None = None  # The newest block that they have attested.
-    counters: BridgeCounters  # This side's counters.
-    guests: List[TokenId]  # The guest tokens, in order of listing.
-    epoch: int  # The number of halts and resumptions. An attestation is valid for one epoch.
-    halt: BridgeHalt | None = None  # Present while the bridge is halted, which is when the epoch is odd.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeLimits:
-    "The limits of one token on one bridge."
-    daily: Amount  # What may cross in each direction at once, and then per day. Zero pauses the token.
-    minimum: Amount = 0  # The smallest outbound transfer. Each one costs a relayer gas.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeUsage:
-    "The used part of a token bucket that refills by its daily limit per day."
-    used: Amount  # The amount that counted against the limit at `at_ms`.
-    at_ms: int  # Ledger time of the last transfer.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ErasedDeposit:
-    "A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is not paid again."
-    hash: Hash  # The digest of its sender, receiver, amount and timeout.
-    timeout_s: int  # Its timeout, in seconds since 1970-01-01 UTC.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeTokenRecord:
-    "A token that may cross a bridge."
-    bridge: BridgeId  # The bridge.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    guest: Address | None = None  # For a guest token, its contract on the foreign chain.
-    limits: BridgeLimits  # The limits.
-    outbound: BridgeUsage  # The use of the outbound limit.
-    inbound: BridgeUsage  # The use of the inbound limit.
-    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed refunds.
-    unclaimed: Amount  # The sum of the unclaimed refunds.
-    shortfall: Amount  # What forks have left without backing, and nobody has covered.
-    erased: List[ErasedDeposit]  # The newest erased deposits, oldest first.
-
-BridgeDirection: TypeAlias = Literal["outbound", "inbound"]  # The direction of a transfer.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BridgeTransferRecord:
-    "A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood."
-    bridge: BridgeId  # The bridge.
-    direction: BridgeDirection  # The direction.
-    sequence: int  # The packet's number in its direction, starting at 1.
-    links: Links  # Version and hash links.
-    denom: str  # The packet's ICS-20 denomination.
-    token: TokenId | None = None  # The token.
-    wallet: WalletId | None = None  # The sender or receiver on this ledger.
-    address: Address  # The receiver or sender on the foreign chain.
-    amount: Amount  # The amount.
-    timeout_s: int  # The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
-    result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded. A deposit that was paid and then erased has `foreign_fork`, until another packet takes its number.
-    unclaimed: bool  # Whether its refund could not be paid, and waits in the escrow for a `claim`.
-    packet_hash: Hash  # The Keccak-256 hash of the packet, which its acknowledgement repeats.
-    head: ForeignBlock | None = None  # The foreign block with which the packet or its acknowledgement was attested.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class RevocationRecord:
-    "The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations."
-    user: UserId  # The user.
-    links: Links  # Version and hash links.
-    revoked_ms: int  # Ledger time of the revocation.
-PaymentRequestId: TypeAlias = str  # The id of a payment request. Text form `kjr1…`.
-
-PaymentRequestStatus: TypeAlias = Literal["open", "paid", "cancelled", "expired"]  # The status of a payment request.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class PaymentRequestRecord:
-    "A request for one payment, which its payee has signed and anyone can pay once."
-    id: PaymentRequestId  # The id of the request.
-    links: Links  # Version and hash links.
-    token: TokenId  # The token.
-    to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
-    reference: str  # The reference that the payment gets.
-    created_ms: int  # Ledger time of creation.
-    expires_ms: int  # Last ledger time at which it can be paid.
-    status: PaymentRequestStatus  # The current status.
-    from_: WalletId | None = None  # The wallet that paid it.
-    payment: PaymentId | None = None  # The payment that paid it.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class BooksRecord:
-    "The books of a token."
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
-    default_category: str  # The category of the wallets that are not classified. It is permanent.
-    categories: int  # Number of categories in the chart.
-    closed_through: Date | None = None  # The last date of the last closed period.
-    backdated_height: int  # Height of the last block in which something was back-dated, or else the books were opened.
-
-Side: TypeAlias = Literal["debit", "credit"]  # The side of a posting that an account is on.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class CategoryRecord:
-    "A category of a token's chart. It never changes."
-    token: TokenId  # The token.
-    category: str  # The category with all its levels, such as `assets:loans`.
-    links: Links  # Version and hash links.
-    normal_side: Side  # The side on which its balances normally are: debit for assets and expenses.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ClassificationRecord:
-    "The category of a wallet in one token, from a date on. The category on a date is that of the newest version that has begun by then."
-    wallet: WalletId  # The wallet.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    category: str  # The category.
-    normal_side: Side  # The category's normal side.
-    since: Date  # The first date on which it applies.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccrualRecord:
-    "How far interest has accrued on a wallet."
-    wallet: WalletId  # The wallet.
-    token: TokenId  # The token.
-    links: Links  # Version and hash links.
-    paid_through: Date | None = None  # The last day for which its credit balance has earned interest.
-    charged_through: Date | None = None  # The last day for which its debit balance was charged interest.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class CloseRecord:
-    "The close of a period. It never changes."
-    token: TokenId  # The token.
-    through: Date  # The last date of the period.
-    links: Links  # Version and hash links.
-    trial_balance: Hash  # The digest of the trial balance as of that date.
-    action: ActionId  # The action that closed it.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SettlementModeConfidential:
-    "In this confidential netting. The banks' terminals record the obligations, and the creditor confirms what a round has settled."
-    value: NettingId
-
-SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConfidential  # How one bank pays what it owes another.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class InterbankTerms:
-    "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
-    enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
-    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
-    settlement_token: TokenId  # The token in which the banks settle.
-    wallet: WalletId  # The wallet from and to which this bank settles.
-    mode: SettlementMode  # How the banks settle.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class InterbankFlow:
-    "All payments so far in one direction between two banks."
-    total: Amount  # Their sum.
-    settled: Amount  # The part of the sum that the banks have settled.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class InterbankRecord:
-    "One bank's side of its agreement with another."
-    token: TokenId  # This bank's token.
-    other: TokenId  # The other bank's token.
-    links: Links  # Version and hash links.
-    terms: InterbankTerms  # This bank's terms.
-    signers: List[UserId]  # The issuers who signed the terms, and the owner of the settlement wallet.
-    revocations: int  # How often they had revoked their standing authority by then. A later revocation voids the terms.
-    sent: InterbankFlow  # The payments to the other bank's customers.
-    received: InterbankFlow  # The payments from them.
-
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord  # A version of a row of any table.
-
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split", "import", "settlement"]  # The rule by which money moved.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountBalance:
-    "A wallet's balance less its overdraft."
-    value: WalletId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountReserved:
-    "A wallet's held funds."
-    value: WalletId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountNetting:
-    "The funds that a netting holds for its members."
-    value: NettingId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class AccountInterbank:
-    "A wallet at another bank. Money that goes there is redeemed, and money that comes from there is issued, so this is part of the issuance account."
-    token: TokenId  # The other bank's token.
-    wallet: WalletId  # The wallet that pays or is paid in that token.
-
-Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting | AccountInterbank  # An account of the journal, in one token.
-OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class InterestPeriod:
-    "The days for which interest accrues. Both are included."
-    first: Date  # The first day.
-    last: Date  # The last day.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemPending:
-    "A hold."
-    value: PendingId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemBundle:
-    "A bundle."
-    value: BundleId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemSchedule:
-    "A schedule."
-    value: ScheduleId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemAction:
-    "An administrative action."
-    value: ActionId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemClaim:
-    "A claim."
-    value: ClaimId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemPayment:
-    "The payment that is refunded."
-    value: PaymentId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemOrder:
-    "An order."
-    value: OrderId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemContract:
-    "The contract that the operation called or deployed."
-    value: Address
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemBridge:
-    "A bridge."
-    value: BridgeId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemRequest:
-    "A payment request."
-    value: PaymentRequestId
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ItemPeriod:
-    "The period for which interest is paid."
-    value: InterestPeriod
-
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest | ItemPeriod  # The object that caused a posting.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Posting:
-    "A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution."
-    operation: int  # Zero-based index of the operation that caused the posting.
-    kind: PostingKind  # The rule that moved the money.
-    token: TokenId  # The token.
-    from_: Account  # The account that is debited.
-    to: Account  # The account that is credited.
-    amount: Amount  # The amount; never zero.
-    reference: str  # The payment's reference, or empty.
-    item: Item | None = None  # The object that caused the posting, if any.
-    value_date: Date | None = None  # The date for which it counts in the books. If absent, that is the date of its block.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ReversalEvidence:
-    "Inclusion proof of a transaction's effects, verifiable against its block's header hash. A reversal carries one for each transaction."
-    header: Header  # Header of the block.
-    record: TransactionRecord  # The transaction record, which contains the position in the block.
-    receipt: Receipt  # The transaction's receipt.
-    path: List[Hash]  # RFC 6962 path of the receipt, lowest first. The tree has one leaf per transaction of the block.
-    rows: List[Record]  # All record versions that the transaction created, in order.
-    before: List[Record]  # The previous versions of the wallet states, claims and refunds in `rows` that have one, in the same order.
-    postings: List[Posting]  # All postings of the transaction, in order. The wallet states in `rows` commit to them.
-
-DayCount: TypeAlias = Literal["act_365", "act_360", "act_act", "thirty_e_360"]  # The fraction of a year that a day counts for.
-
-Rounding: TypeAlias = Literal["down", "half_up", "half_even", "up"]  # How interest is rounded to the token's smallest unit.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class InterestTerms:
-    "What determines the interest on a series of balances."
-    period: InterestPeriod  # The period, of 1 … `PERIOD_DAYS_MAX` days.
-    rate_ppm: int  # Annual rate, in parts per million.
-    day_count: DayCount  # The day count.
-    rounding: Rounding  # The rounding rule.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeAdmit:
-    "Admits a node, which stays on standby until it requests its vote."
-    certificate: NodeCertificate  # Keys and addresses.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeRemove:
-    "Removes a member permanently."
-    member: int  # Member number.
-    reason: str  # The reason for the removal.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeReadmit:
-    "Returns a quarantined member to standby."
-    member: int  # Member number.
-    reason: str  # The cause that was found and fixed.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeAllow:
-    "Adds a binary to the allow-list."
-    measurement: Measurement  # The binary.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeDisallow:
-    "Removes a binary from the allow-list."
-    binary_hash: Hash  # SHA-256 of the executable file.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeSetFloor:
-    "Sets the quorum floor."
-    floor: Quorum | None = None  # The new floor. `None` restores the rule of the genesis.
-    reason: str  # The reason for the change.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeBeginUpgrade:
-    "Takes the upgrade lock."
-    lock: UpgradeLock  # The lock.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeEndUpgrade:
-    "Releases the upgrade lock."
-    lock: UpgradeLock  # The lock that must be held, so that a late transaction cannot end another upgrade.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class MembershipChangeActivateProtocol:
-    "Activates a newer protocol version, which every member must support. It cannot be undone."
-    version: int  # The version.
-
-MembershipChange: TypeAlias = MembershipChangeAdmit | MembershipChangeRemove | MembershipChangeReadmit | MembershipChangeAllow | MembershipChangeDisallow | MembershipChangeSetFloor | MembershipChangeBeginUpgrade | MembershipChangeEndUpgrade | MembershipChangeActivateProtocol  # A membership change that the governors order.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Vote:
-    "A voter's signature over a header, with its response to the block's integrity challenge."
-    voter: int  # Member number of the voter.
-    answer: Hash  # The response of the voter's sentinel to the block's challenge (`integrity_answer`).
-    signature: bytes  # Ed25519 signature over `vote_digest`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Certificate:
-    "A quorum certificate: enough votes for one header to make its block final."
-    epoch: int  # Epoch of the membership that voted; 0 is the genesis membership.
-    votes: List[Vote]  # The votes, in ascending order of voter.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeLeave:
-    "A voter shuts down gracefully. Signed by that voter."
-    member: int  # Member number.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeRejoin:
-    "A member that is on standby, left or was ejected has caught up and votes again. Signed by that member."
-    member: int  # Member number.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeEject:
-    "Ejects voters that were unreachable for the configured time. Signed by a quorum of the voters, which must not include the ejected ones."
-    members: List[int]  # Member numbers, in ascending order.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeQuarantine:
-    "Quarantines a voter that signed a header other than the certified one at a height of this epoch. Its own vote is the proof, so no other signature is needed."
-    height: int  # The height.
-    voted: Hash  # Hash of the header that the voter signed.
-    vote: Vote  # The conflicting vote.
-    certified: Hash  # Hash of the certified header.
-    certificate: Certificate  # The certificate of that header.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeRecover:
-    "Replaces the voters after a quorum was lost for good. It has no signatures: its block is valid only with a recovery certificate, which the governors sign."
-    keep: List[int]  # Numbers of the members that remain and vote, in ascending order. All others are removed.
-    admit: List[NodeCertificate]  # New members, which vote at once.
-    floor: Quorum | None = None  # The new quorum floor. Without it, the floor follows the size of the cluster.
-    reason: str  # The reason for the recovery.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeSupport:
-    "A member was upgraded or rolled back, and supports other protocol versions than before. Signed by that member."
-    member: int  # Member number.
-    protocol: int  # The newest version that its binary supports.
-
-Notice: TypeAlias = NoticeLeave | NoticeRejoin | NoticeEject | NoticeQuarantine | NoticeRecover | NoticeSupport  # A status change that members request for themselves or for others. The ledger verifies their signatures.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class NoticeSignature:
-    "A member's signature on a notice."
-    member: int  # Member number of the signer.
-    signature: bytes  # Ed25519 signature of the member's sentinel over `notice_digest`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class RelationChangeCreate:
     "Creates a relation owned by the author."
     schema: str  # The SQL schema.
@@ -2064,6 +1181,22 @@ class RowChangeDelete:
     expected: Hash  # Hash of the row's record before the transaction.
 
 RowChange: TypeAlias = RowChangeInsert | RowChangeUpdate | RowChangeDelete  # A change to one row. For optimistic concurrency control, `expected` is the hash of the row's record before the transaction, or zero if the row was absent or deleted.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingMember:
+    "A member of a netting. Its index in the member list is its number."
+    user: UserId  # The ledger user who posts messages, deposits and withdraws for this member.
+    key: PublicKey  # Ed25519 key that signs the member's obligations.
+    agreement_key: bytes  # X25519 key for key agreement with other members. JSON form: 64 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingTimeouts:
+    "The time limits of a round's phases, in milliseconds."
+    gathering_ms: int  # Time limit for posting tallies.
+    proving_ms: int  # Time limit for posting proofs, counted from the last change to the statement to prove.
+    round_ms: int  # Time from the opening of a round to its settlement deadline, after which the next round can open.
+
+Resource: TypeAlias = Literal["users", "wallets", "tokens", "attributes", "schedules", "pending_payments", "bundles", "proposals", "relations", "storage_bytes", "log_bytes"]  # Something of which a user may hold only a limited amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ByteRange:
@@ -2133,6 +1266,16 @@ class LabelTargetOperation:
     value: int
 
 LabelTarget: TypeAlias = LabelTargetUser | LabelTargetWallet | LabelTargetOperation  # The target of a `label` operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClientTrust:
+    "The point from which a client follows its peer, and what it demands of each certificate."
+    epoch: int  # The peer's epoch.
+    membership: Hash  # Hash of the record of that epoch's membership, as in a header's `membership_hash`.
+    height: int  # Only headers above this height count, whether to prove rows or to freeze the client.
+    required: Quorum  # The signers that every certificate needs, even if the peer lowers its own floor.
+    trusting_period_ms: int  # The client expires if its newest header is older than this, in milliseconds.
+ClientId: TypeAlias = str  # The id of the light client that one zone keeps of another. Text form `kjz1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BindingId:
@@ -2254,6 +1397,26 @@ class ContractOperationEthereum:
 ContractOperation: TypeAlias = ContractOperationDeploy | ContractOperationCall | ContractOperationRegister | ContractOperationEthereum  # An operation on contracts.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeSigners:
+    "Those whom a bridge trusts to say what happened on the other side."
+    addresses: List[Address]  # The Ethereum addresses of 1 to 16 keys, in ascending order.
+    threshold: int  # How many must sign: more than half.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeLimits:
+    "The limits of one token on one bridge."
+    daily: Amount  # What may cross in each direction at once, and then per day. Zero pauses the token.
+    minimum: Amount = 0  # The smallest outbound transfer. Each one costs a relayer gas.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ForeignBlock:
+    "A final block of a foreign chain."
+    number: int  # The block number.
+    hash: Hash  # The block hash.
+    state_root: Hash  # The state root.
+    time_s: int  # The block's time, in seconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeOperationRegister:
     "Creates a bridge. Signed by as many governors as the genesis requires, or by an operator if there are no governors."
     name: str  # A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
@@ -2283,7 +1446,7 @@ class BridgeOperationListGuest:
     name: str  # Long name.
     decimals: int  # Decimal places, which must be those of the original.
     limits: BridgeLimits  # The limits.
-    policy: Policy = dataclasses.field(default_factory=Policy)  # The token's charter, which is permanent. It can have neither credit nor a supply cap.
+    policy: Policy  # The token's charter, which is permanent. It can have neither credit nor a supply cap.
     grants: List[Grant] = ()  # The holders of roles other than issuer, in ascending order of role. Nobody holds a role that is not granted.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2365,6 +1528,22 @@ class ImportedEntry:
     reference: str = ''  # Reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SettlementModeConfidential:
+    "In this confidential netting. The banks' terminals record the obligations, and the creditor confirms what a round has settled."
+    value: NettingId
+
+SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConfidential  # How one bank pays what it owes another.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankTerms:
+    "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
+    enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
+    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
+    settlement_token: TokenId  # The token in which the banks settle.
+    wallet: WalletId  # The wallet from and to which this bank settles.
+    mode: SettlementMode  # How the banks settle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCreateUser:
     "Registers a user, whose id is derived from the keys and the number. The author becomes its sponsor and may also open wallets for it."
     access: Access  # Keys of the new user.
@@ -2383,7 +1562,7 @@ class OperationCreateToken:
     name: str  # Long name.
     decimals: int  # Decimal places of the display unit.
     issuer: UserId  # The user who issues and redeems, and who holds every role not granted to others.
-    policy: Policy = dataclasses.field(default_factory=Policy)  # The token's charter, which is permanent. The default policy if absent.
+    policy: Policy  # The token's charter, which is permanent and so must be stated. With an empty policy, nobody can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`, `seizable`, `reversal`, `credit`, and `amendments` to `controls`.
     grants: List[Grant] = ()  # Initial role grants, in ascending order of role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2465,7 +1644,7 @@ class OperationAgreeBundle:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationDeclineBundle:
-    "Declines an open bundle. Signed by a party."
+    "Declines an open bundle. Signed by a party. As a system transaction, ends an expired one."
     bundle: BundleId  # The bundle.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2509,17 +1688,17 @@ class OperationSetGuardians:
 class OperationAction:
     "Requests an administrative action. Signed by holders of its role. The action executes immediately if enough of them sign; otherwise it becomes a proposal for the others to approve."
     request: ActionRequest  # The action and its justification.
-    evidence: List[ReversalEvidence] = ()  # For a reversal that executes immediately: proofs of the originals, then of the trail.
+    evidence: List[ReversalEvidence] = ()  # If the action names payments and executes immediately: a proof for each of their transactions, in the order in which it first names them.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationApproveAction:
     "Approves a proposed action, which executes once it has enough approvals. Signed by a holder of its role."
     action: ActionId  # The action.
-    evidence: List[ReversalEvidence] = ()  # For a reversal that this approval executes: proofs of the originals, then of the trail.
+    evidence: List[ReversalEvidence] = ()  # If the action names payments and this approval executes it: a proof for each of their transactions, in the order in which it first names them.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationRejectAction:
-    "Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace."
+    "Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal."
     action: ActionId  # The action.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2541,7 +1720,7 @@ class OperationPayInterest:
     counterparty: WalletId  # The wallet that pays or receives the interest.
     terms: InterestTerms  # The period, rate, day count and rounding rule.
     amount: Amount  # The interest.
-    height: int  # The height at which it was computed. The operation fails if something was back-dated since.
+    height: int  # The height at which it was computed. The operation fails if an entry of the wallet was back-dated since.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationExpirePending:
@@ -2849,10 +2028,11 @@ class OperationValueDate:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationImportEntries:
-    "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too."
+    "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too. Fails if another import has covered any day from the first entry to the last."
     token: TokenId  # The token, which must have books.
     wallet: WalletId  # The wallet.
     entries: List[ImportedEntry]  # 1 … `books::IMPORTED_ENTRIES_MAX` entries.
+    import_: int = 0  # A number that the operations of one import share, so that they may have days in common. With 0, the operation is an import by itself.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetInterbankTerms:
@@ -2916,6 +2096,929 @@ class SignedTransaction:
     "A body with its author's signatures."
     body: TransactionBody  # The signed body.
     signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`, and in the envelope of an Ethereum transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class UserRecord:
+    "A version of a user."
+    id: UserId  # The user id.
+    version: int  # Version number, starting at 1.
+    access: Access  # The user's keys.
+    sponsor: UserId  # The user who registered this one; the user itself if self-registered or created by the genesis.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletRecord:
+    "A version of a wallet."
+    id: WalletId  # The wallet id.
+    version: int  # Version number, starting at 1.
+    owner: UserId  # The user who owns the wallet.
+    number: int  # Wallet number among the owner's wallets.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+    owner_record: Hash  # Hash of the owner's record when this version was created.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduledPolicy:
+    "A policy change that has been announced but is not in force yet."
+    policy: Policy  # The new policy.
+    from_ms: int  # Ledger time at which it takes effect.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenRules:
+    "The policies of a token. A token with the default charter has none."
+    charter: Policy  # The policy at creation, which bounds every later policy.
+    policy: Policy  # The policy in force, unless `coming` has taken effect.
+    scheduled_policy: ScheduledPolicy | None = None  # An announced policy change.
+    credit: Amount  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
+    credit_peak: Amount  # The highest that `credit` has been.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TokenRecord:
+    "A version of a token."
+    id: TokenId  # The token id.
+    version: int  # Version number, starting at 1.
+    symbol: str  # Short unique name.
+    name: str  # Long name.
+    decimals: int  # Decimal places.
+    issuer: UserId  # The user who issues and redeems the token.
+    issued: Amount  # Total ever issued.
+    redeemed: Amount  # Total ever redeemed.
+    rules: TokenRules | None = None  # Charter and policy; absent if the charter is the default policy.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+    issuer_record: Hash  # Hash of the issuer's record when this version was created.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Links:
+    "Version and hash links of a record."
+    version: int  # Version number, starting at 1.
+    previous: Hash  # Hash of the previous version, or zero.
+    transaction: Hash  # Hash of the record of the transaction that created this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PendingStatusPosted:
+    "It ended with a capture. This amount was paid in all, and the rest was released."
+    value: Amount
+
+PendingStatus: TypeAlias = Literal["open", "voided", "expired"] | PendingStatusPosted  # The status of a hold.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PendingRecord:
+    "A hold: money that is set aside for a later payment."
+    id: PendingId  # The id of the hold.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount after all increases and decreases, including what has been captured.
+    fee: Amount  # The additional amount for the fee, including what has been paid.
+    created_ms: int  # Ledger time of creation.
+    expires_ms: int  # Last ledger time at which the payment can be captured.
+    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
+    chain: PendingId  # The first payment of its chain; its own id if it is not linked.
+    members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
+    reference: str  # Payment reference.
+    status: PendingStatus  # The current status.
+    tolerance: Amount  # How much the last capture may exceed what is on hold.
+    captured: Amount  # The part of `amount` that has been captured.
+    fee_paid: Amount  # The part of `fee` that has been paid.
+    counted: Amount  # The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards the payer's limit for that day.
+    counted_ms: int  # Ledger time at which money was last set aside.
+    changes: int  # Number of changes after which it stayed open.
+    disputed: bool  # Whether the payer revoked its standing authority between the first version and this one.
+    taken: Amount  # How much seizures and reversals have taken of what was on hold, without its fee.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BundleParty:
+    "A party to an on-ledger bundle."
+    user: UserId  # The user.
+    agreed: bool  # Whether the party has agreed.
+
+BundleStatus: TypeAlias = Literal["open", "done", "declined", "expired"]  # The status of a bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BundleRecord:
+    "An atomic multi-party payment whose approvals are collected on the ledger."
+    id: BundleId  # The bundle id.
+    links: Links  # Version and hash links.
+    proposer: UserId  # The user who proposed the bundle.
+    parties: List[BundleParty]  # All parties, including the proposer, in ascending order of id.
+    conditions: List[Condition]  # The conditions that must hold when the last party agrees.
+    legs: List[Leg]  # The payments, in execution order.
+    expires_ms: int  # Last ledger time at which a party can agree.
+    status: BundleStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleAttempt:
+    "One attempt to make a scheduled payment."
+    due_ms: int  # The due date, as ledger time.
+    at_ms: int  # Ledger time of the attempt.
+    result: ResultCode  # The result of the attempt.
+
+ScheduleStatus: TypeAlias = Literal["active", "ended", "stopped", "cancelled", "waiting"]  # The status of a scheduled payment.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleRecord:
+    "A one-off or recurring scheduled payment."
+    id: ScheduleId  # The schedule id.
+    links: Links  # Version and hash links.
+    payer: UserId  # The owner of the paying wallet.
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # Amount of each payment.
+    first_ms: int  # First due date, as ledger time.
+    every: Recurrence | None = None  # The period; absent for a one-off payment.
+    times: int | None = None  # Total number of due dates; unlimited if absent.
+    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
+    reference: str  # Payment reference.
+    date: int  # Zero-based index of the current due date.
+    tries: int  # Number of attempts made for the current due date.
+    failures: int  # Number of failed attempts since the last successful payment.
+    next_ms: int  # Ledger time of the next attempt.
+    paid: int  # Number of successful payments.
+    last_attempt: ScheduleAttempt | None = None  # The latest attempt.
+    status: ScheduleStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScopeToken:
+    "A token."
+    value: TokenId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScopeUser:
+    "A user, for the guardian role."
+    value: UserId
+
+Scope: TypeAlias = ScopeToken | ScopeUser  # The object that a role applies to.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AuthorityRecord:
+    "The holders of a role."
+    scope: Scope  # The token or user that the role applies to.
+    role: Role  # The role.
+    links: Links  # Version and hash links.
+    holders: List[UserId]  # The holders, in ascending order.
+    threshold: int  # Number of holders who must approve an action.
+    delay_ms: int  # Delay between approval and execution of an action, in milliseconds. Zero except for guardians.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActionStatusWaiting:
+    "Approved; `finish_action` can execute it from this ledger time on."
+    value: int
+
+ActionStatus: TypeAlias = Literal["proposed", "done", "rejected", "expired"] | ActionStatusWaiting  # The status of an administrative action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ActionRecord:
+    "An administrative action with its approvals and outcome, which serves as the audit trail."
+    id: ActionId  # The action id.
+    links: Links  # Version and hash links.
+    action: AdminAction  # The action.
+    reason: Reason  # The justification.
+    maker: UserId  # The user who proposed the action.
+    approved_by: List[UserId]  # The holders who approved, in order of approval, including the maker.
+    rejected_by: UserId | None = None  # The user who rejected the action, if any.
+    expires_ms: int  # Last ledger time at which holders can approve.
+    authority: Hash  # Hash of the authority record before the action's latest change. Zero if the issuer holds the role by default, or if the token was created in the same transaction.
+    token_record: Hash  # Hash of the token record, with its policy, before the action's latest change. Zero for actions on users.
+    replaces: Hash  # Digest of the terms, policy or role that the action replaces, as they were when it was proposed. It cannot be approved once they have changed. Zero for other actions.
+    status: ActionStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TermsRecord:
+    "The terms that the approver set for a wallet in one token."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
+    class_: int  # The wallet's class.
+    credit: Amount  # Credit limit: the maximum overdraft.
+    floor: Amount  # Minimum balance that must remain in the wallet.
+    action: ActionId  # The action that set these terms.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Freeze:
+    "One freeze. It ends only when it is lifted or expires."
+    action: ActionId  # The action that imposed it, which identifies it and holds its reason.
+    direction: Direction  # The payments that are blocked.
+    until_ms: int | None = None  # Last ledger time at which the freeze applies; indefinite if absent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FreezeRecord:
+    "The freezes of a target. The target can read and prove this row, so it holds no reason."
+    token: TokenId  # The token.
+    target: FreezeTarget  # The target.
+    links: Links  # Version and hash links.
+    freezes: List[Freeze]  # The freezes that have not been lifted, oldest first. Some may have expired.
+    action: ActionId  # The action that created this version.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalMove:
+    "The effect on one wallet of reversing one transaction."
+    wallet: WalletId  # The wallet.
+    taken: Amount  # Amount that the transaction had credited to the wallet and that is clawed back.
+    given: Amount  # Amount that the transaction had debited from the wallet and that is refunded.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReversalRecord:
+    "The link from a transaction to the action that reversed payments of it in one token, for proofs. No rule reads it: what has gone back of a payment is in its `RefundRecord`."
+    original: TransactionId  # The original transaction.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    original_record: Hash  # Hash of the original transaction's record.
+    token_record: Hash  # Hash of the token record, with its policy, before the reversal.
+    action: ActionId  # The action that ordered the latest reversal, which records the authority and the reason.
+    moves: List[ReversalMove]  # The effect of all reversals on each wallet, less what was reinstated.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClaimRecord:
+    "A debt that a wallet owes after a reversal."
+    id: ClaimId  # The claim id.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    debtor: WalletId  # The wallet that owes.
+    creditor: WalletId  # The wallet that is owed.
+    amount: Amount  # The original amount.
+    paid: Amount  # Amount repaid so far.
+    action: ActionId  # The reversal action that created the claim.
+    cancelled: Amount  # The amount that is no longer owed, because it was cancelled, seized or reinstated.
+    payment: PaymentId | None = None  # The payment that the debtor must return. It is absent if the debtor got the money through other payments of the same reversal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AttributeRecord:
+    "A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger."
+    user: UserId  # The user.
+    name: str  # Name, such as `legal_name`.
+    links: Links  # Version and hash links.
+    commitment: Hash  # `money::attribute_commitment`.
+    custodian: UserId  # The user who stores the attribute and reports its erasure.
+    erased_ms: int | None = None  # Ledger time at which the custodian declared the attribute erased.
+
+MemberStatus: TypeAlias = Literal["voting", "standby", "left", "ejected", "quarantined", "removed"]  # The status of a member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Member:
+    "A member and its status."
+    certificate: NodeCertificate  # Keys and addresses.
+    status: MemberStatus  # The member's status.
+    since_epoch: int  # The epoch since which the member has had this status.
+    reason: str  # The reason for the status; may be empty.
+    protocol: int  # The newest protocol version that the member supports, as it last announced.
+
+FinalityMode: TypeAlias = Literal["majority", "byzantine"]  # The fault model of certificates. The genesis fixes it for the life of the ledger.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuorumRules:
+    "The quorum rules of one epoch. `Membership::quorum` applies them."
+    finality: FinalityMode  # The finality mode of the genesis.
+    floor: Quorum  # The minimum for every certificate of this epoch.
+    base: Quorum | None = None  # The value at which the floor was last set, if it follows the size of the cluster; removals do not take it lower. `None` for a fixed floor.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Membership:
+    "The membership of one epoch."
+    epoch: int  # The epoch; 0 is the genesis membership.
+    links: Links  # Hash links. Each epoch has its own row, so this is version 1 with no previous version.
+    height: int  # Height of the block that created this membership. It applies to the blocks above.
+    members: List[Member]  # All current and former members, indexed by member number.
+    measurements: List[Measurement]  # The binaries that nodes may run. If empty, binaries are not checked.
+    rules: QuorumRules  # The finality mode and the quorum floor.
+    protocol: int  # The protocol version of the blocks above.
+    upgrade: UpgradeLock | None = None  # The upgrade in progress, if there is one.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseStateIndexing:
+    "The rows from this key on are still to be indexed for new constraints."
+    value: RowKey
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LeaseStateChecking:
+    "The rows from this key on are still to be checked."
+    value: RowKey
+
+LeaseState: TypeAlias = Literal["writing", "checked", "published", "aborted"] | LeaseStateIndexing | LeaseStateChecking  # The progress of a lease in one relation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Lease:
+    "One relation's part of a lease. While it exists, nobody else changes the relation's rows."
+    id: TransactionId  # The transaction that began the lease.
+    holder: UserId  # The author of that transaction, who must sign all further steps.
+    tag: int  # The tag of the staged rows: the version of the relation's record that began the lease.
+    relations: List[RelationId]  # All relations of the lease, in ascending order. They are published or aborted together.
+    expires_ms: int | None = None  # In the first of those, the ledger time at which the lease is aborted.
+    kind: RelationKind  # While the lease is open, the definition that the relation has once it is published.
+    checks_all: bool  # Whether the rows that are not staged must be validated against that definition.
+    has_rows: bool  # Whether any row was staged.
+    has_replaced: bool  # Whether any staged row replaces a live one.
+    state: LeaseState  # The progress.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Purge:
+    "The progress of cleaning up a table's rows, which the ledger does in steps."
+    from_: RowKey  # All rows below this key are done.
+    due_ms: int  # Ledger time from which the next step is due.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RelationRecord:
+    "A version of a relation."
+    number: RelationId  # The relation id, assigned in order of creation from 1.
+    links: Links  # Version and hash links.
+    schema: str  # The SQL schema that contains the relation.
+    name: str  # Name, unique in its schema among relations that are not dropped.
+    owner: UserId  # The owner, who may alter the relation and has all permissions.
+    creator: UserId  # The user who created the relation, whose quota holds it.
+    kind: RelationKind  # The kind and definition.
+    grants: List[TableGrant]  # Grants in ascending order of user, with the grant to all users first.
+    comment: str | None = None  # The comment.
+    dropped: bool  # Whether the relation does not exist: it was dropped, or the lease that creates it has not been published. Its definition is then empty.
+    lease: Lease | None = None  # The lease under which changes are staged.
+    purge: Purge | None = None  # The progress of cleaning up the rows after a drop or a lease.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplacedRow:
+    "The live row that a staged version replaces."
+    writer: UserId  # The author of the values.
+    values: List[Value]  # The values.
+    references: List[Hash]  # The hash links.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowOriginStaged:
+    "Under a lease. It takes effect if and when that is published."
+    tag: int  # The lease's tag.
+    replaced: ReplacedRow | None = None  # The live row that it replaces.
+
+RowOrigin: TypeAlias = Literal["direct", "confirmed", "restored"] | RowOriginStaged  # How a row version came about.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RowRecord:
+    "A version of a row."
+    relation: RelationId  # The table.
+    key: RowKey  # The `row_key`.
+    links: Links  # Version and hash links.
+    writer: UserId  # The author of the values, whose storage quota holds them.
+    values: List[Value] | None = None  # Values by column, without the columns that were added later. `None` marks a deleted row. Readers use `RowRecord::visible`, because these may be unpublished.
+    references: List[Hash]  # Hash links: the table's record, then the row that each foreign key references, in constraint order (zero if none).
+    origin: RowOrigin  # How this version came about.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingRecord:
+    "A netting and its latest round."
+    id: NettingId  # The netting id.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    roster: Hash  # Digest of the context and the members. Signatures between members are bound to it.
+    context: Hash  # Digest of the members' off-ledger agreement.
+    members: int  # Number of members.
+    timeouts: NettingTimeouts  # Time limits of each round.
+    held: Amount  # Total funds of all members.
+    round: int  # Number of rounds opened so far.
+    opened_ms: int  # Ledger time at which the latest round opened.
+    message_counts: List[int]  # Number of messages that each member has posted in the latest round.
+    settled: int  # Number of settlements so far.
+    settlement: Hash  # Root over the content of the latest settlement; zero if there is none.
+    excluded: List[int]  # The members that the token's rules have excluded from the latest round, in ascending order.
+    wound_down_ms: int | None = None  # Ledger time at which the issuer wound the netting down, if it has.
+Commitment: TypeAlias = bytes  # A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SettledObligations:
+    "The settled part of one member's obligations to another."
+    to: int  # Number of the creditor member.
+    count: int  # Number of settled obligations.
+    total: Commitment  # Commitment to their sum.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EncryptedOpening:
+    "The amount and blinding factor of a member's balance, encrypted with the member's own key, so that it can recover them from the ledger."
+    nonce: Commitment  # The balance after the member's latest settlement. Zero before the first one, when nothing is encrypted.
+    amount: int  # The amount plus a key stream, modulo 2⁶⁴. The ledger adds deposits and subtracts withdrawals.
+    blinding: bytes  # The blinding factor XOR a key stream. JSON form: 64 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingAccount:
+    "A member's account in a netting."
+    netting: NettingId  # The netting.
+    number: int  # The member's number.
+    links: Links  # Version and hash links.
+    member: NettingMember  # The member's user and keys.
+    balance: Commitment  # Commitment to the member's balance.
+    settled_obligations: List[SettledObligations]  # The member's settled obligations, in ascending order of creditor.
+    wallet: WalletId  # The only wallet that the member pays in from and out to: its user's wallet number 0. The token's rules for this wallet apply to the hidden balance too.
+    opening: EncryptedOpening  # The opening of `balance`, which only the member can decrypt.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class NettingLimit:
+    "A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set."
+    token: TokenId  # The token.
+    from_: WalletId  # The wallet that the limit applies to.
+    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
+    links: Links  # Version and hash links.
+    max_amount: Amount | None = None  # The limit as set; `None` if it was lifted.
+    remaining: Amount  # The remaining allowance: the limit minus payments made since, plus payments received.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Quotas:
+    "One amount for each `Resource`: either limits or usage."
+    users: int  # Other users that the user has registered.
+    wallets: int  # Wallets opened and not closed, not counting any user's wallet number 0.
+    tokens: int  # Tokens created.
+    attributes: int  # Attributes in the user's custody that are not erased.
+    schedules: int  # Active schedules that pay from the user's wallets.
+    pending_payments: int  # Open holds from the user's wallets.
+    bundles: int  # Open bundles that the user proposed.
+    proposals: int  # Undecided administrative actions that the user proposed.
+    relations: int  # Tables and views that the user created and that are not dropped.
+    storage_bytes: int  # Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
+    log_bytes: int  # Bytes that the user's failed and other chargeable transactions have added to the log. Usage falls by the limit in every hour.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuotaOverride:
+    "A limit that an operator set for one user in place of the genesis default."
+    resource: Resource  # The resource.
+    limit: int  # The limit, at most `QUOTA_MAX`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class QuotaRecord:
+    "A user's usage and individual limits. A user who never had either has no such record."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    used: Quotas  # The current usage.
+    overrides: List[QuotaOverride]  # The individual limits, in ascending order of resource.
+    log_charged_ms: int  # The ledger time as of which the usage of `log_bytes` is stated; 0 if there was none yet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SuspensionRecord:
+    "The latest suspension or resumption of a user."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    suspended: bool  # Whether the user is suspended; `false` after it was resumed.
+    since_ms: int  # Ledger time of the change.
+    operator: UserId  # The operator who made the change.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectUser:
+    "A user."
+    value: UserId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectWallet:
+    "A wallet."
+    value: WalletId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelSubjectPayment:
+    "The payments of one operation."
+    transaction: TransactionId  # The transaction.
+    operation: int  # Zero-based index of the operation.
+
+LabelSubject: TypeAlias = LabelSubjectUser | LabelSubjectWallet | LabelSubjectPayment  # A user, wallet or payment that has a label.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class LabelRecord:
+    "The label of a user or wallet. The label of a payment stays in its transaction."
+    subject: LabelSubject  # The user or wallet.
+    links: Links  # Version and hash links.
+    namespace: UserId  # The user who set the label.
+    external_id: str | None = None  # The subject's id in that user's own systems.
+    category: str | None = None  # The category, such as `merchant`.
+    metadata: Mapping[str, str]  # Free-form pairs.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ExternalIdRecord:
+    "The permanent assignment of an external id."
+    namespace: UserId  # The user who assigned the id.
+    external_id: str  # The external id.
+    links: Links  # Version and hash links.
+    subject: LabelSubject  # What the id names.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RefundRecord:
+    "All that has gone back of one payment, or of another posting such as a fee. One of which nothing ever went back has no such record."
+    payment: PaymentId  # The payment.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    payer: WalletId  # The wallet that made the payment.
+    payee: WalletId  # The wallet that received the payment.
+    paid: Amount  # The amount of the payment, without its fee.
+    refunded: Amount  # The sum of its refunds, without those that were reversed.
+    reversed: Amount  # The sum of its reversals, also along a trail, without what was reinstated.
+    seized: Amount  # The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
+    unrecovered: Amount  # The part of `reversed` that the payee has not paid: its open claims, and cancelled ones.
+    claims: List[ClaimId]  # Its open claims, oldest first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClosureRecord:
+    "The closure of a wallet. A wallet that was never closed has no such record."
+    wallet: WalletId  # The wallet.
+    links: Links  # Version and hash links.
+    closed: bool  # Whether the wallet is closed; `false` after a reversal has returned money to it.
+    since_ms: int  # Ledger time of the change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClientRecord:
+    "The light client of another zone, with the counters of the packets sent to it."
+    id: ClientId  # The client id.
+    links: Links  # Version and hash links.
+    name: str  # This ledger's unique name for the peer, such as `retail`.
+    peer: ChainId  # Chain id of the peer.
+    counterparty: ClientId  # The id of the peer's client of this ledger.
+    trust: ClientTrust  # What is trusted. Its epoch and membership advance with the peer's.
+    height: int  # Height of the newest verified header; the trusted height before the first.
+    header: Hash  # Hash of that header; zero before the first.
+    updated_ms: int  # The start of the trusting period: the time of that header, or of the registration or revival if that is later.
+    frozen_height: int | None = None  # The height at which the peer certified two headers, if the client is frozen.
+    slots: int  # Maximum number of packets in flight to the peer.
+    slots_used: int  # All slots that have ever held a packet are below this number.
+    next_slot: int  # The slot that the next packet tries first.
+    next_sequence: int  # The sequence of the next packet, starting at 1.
+    in_flight: int  # Number of packets sent and neither acknowledged nor timed out.
+    received: int  # Number of packets received from the peer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Payload:
+    "What one application sends to another."
+    source_port: str  # The sending application.
+    destination_port: str  # The receiving application.
+    version: str  # The version of the application's protocol.
+    encoding: str  # The encoding of `value`, as a media type.
+    value: bytes  # The application's data. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Packet:
+    "An IBC v2 packet with one payload."
+    sequence: int  # The packet's number among those of its source client, starting at 1.
+    source_client: ClientId  # The sender's client of the receiver.
+    destination_client: ClientId  # The receiver's client of the sender.
+    timeout_s: int  # The receiver's ledger time from which the packet can no longer be received, in seconds since 1970-01-01 UTC.
+    payload: Payload  # The content.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Acknowledgement:
+    "The receiving application's answer to a packet."
+    result: ResultCode  # `ok`, or the reason why the packet was refused and had no effect.
+    value: bytes  # The application's data, or the universal error acknowledgement if the packet was refused. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketStatusAcknowledged:
+    "The receiver executed or refused the packet."
+    value: Acknowledgement
+
+PacketStatus: TypeAlias = Literal["in_flight", "timed_out"] | PacketStatusAcknowledged  # The status of a packet on its sender.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketRecord:
+    "The latest packet in one of a sender's slots."
+    packet: Packet  # The packet.
+    slot: int  # The slot, among those of the packet's source client.
+    links: Links  # Version and hash links.
+    commitment: Hash  # The IBC v2 commitment to the packet.
+    sender: UserId  # The user whose quota the packet uses while it is in flight; the zero id for nobody.
+    context: bytes  # What the sending application needs to finish the packet, such as an order's goods. It is not part of the packet. JSON form: hexadecimal digits.
+    sent_height: int  # Height of the block that sent the packet.
+    sent_ms: int  # Ledger time of that block.
+    finished_height: int | None = None  # Height of the block that finished the packet.
+    status: PacketStatus  # The current status.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PacketReceipt:
+    "The latest packet that was received from one of a peer's slots, with its acknowledgement."
+    packet: Packet  # The packet. Its payload is empty if the result is `invalid_packet`.
+    slot: int  # The sender's slot.
+    links: Links  # Version and hash links.
+    acknowledgement: Acknowledgement  # The application's answer.
+    commitment: Hash  # The IBC v2 commitment to the acknowledgement.
+    received_height: int  # Height of the block that received the packet.
+    received_ms: int  # Ledger time of that block.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZonePermitRecord:
+    "An issuer's permission to use its token in a business zone. A row of the financial zone."
+    client: ClientId  # The client of the business zone.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    allowed: bool  # Whether holders may bind, charge and order. They can always recall.
+    custodian: WalletId | None = None  # The home wallet of the zone's contracts; absent if they were never allowed.
+    contracts: int  # Number of contracts that have a zone wallet in this token.
+    contracts_max: int  # No further contract gets one once there are this many.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ZoneTotals:
+    "All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall."
+    put_in: Amount  # Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
+    taken_out: Amount  # Recalls, refunds, and what reversals and claims took.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SyncStatusDue:
+    "A sync can be sent from this ledger time on, which is zero unless the last one failed."
+    value: int
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SyncStatusSent:
+    "The packet with this sequence is in flight."
+    value: int
+
+SyncStatus: TypeAlias = Literal["synced"] | SyncStatusDue | SyncStatusSent  # How far a business zone is informed of a binding's latest change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BindingRecord:
+    "A zone wallet in one token. A row of the financial zone."
+    client: ClientId  # The client of the business zone.
+    owner: UserId  # The owner of the zone wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    wallet: WalletId  # The zone wallet.
+    home: WalletId  # The wallet that charges come from and recalls go to. Its freezes, claims, approval and limits also govern the zone wallet.
+    totals: ZoneTotals  # The totals that a sync reports.
+    status: SyncStatus  # How far the business zone is informed.
+    failures: int  # Number of consecutive syncs that failed.
+    error: ResultCode | None = None  # Why the last of them failed.
+    is_bound: bool  # False if the owner has unbound it. Money that still arrives, such as a refund, can only be recalled.
+    contract: Address | None = None  # The business zone's contract for which the owner stands. The home wallet is then that of the custodian.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorTokenRecord:
+    "Marks a token as the mirror of a financial zone's token. A row of the business zone."
+    token: TokenId  # The mirror token.
+    links: Links  # Version and hash links.
+    client: ClientId  # The client of the financial zone.
+    origin: TokenId  # The token's id in the financial zone.
+    wallets: int  # Number of mirror wallets in this token.
+    wallets_max: int  # The limit on `wallets`, which bounds the memory that the financial zone can claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorBalance:
+    "What a business zone knows of one binding."
+    token: TokenId  # The mirror token.
+    origin: TokenId  # The token's id in the financial zone.
+    sequence: int  # The sequence of the newest sync that was applied.
+    totals: ZoneTotals  # The totals of that sync.
+    shortfall: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
+    is_bound: bool  # False if the owner has unbound the zone wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MirrorRecord:
+    "A mirror user. A row of the business zone."
+    user: UserId  # The mirror user. For a contract, this is only the key of the row.
+    links: Links  # Version and hash links.
+    client: ClientId  # The client of the financial zone.
+    owner: UserId  # The user's id in the financial zone.
+    wallet: WalletId  # The mirror wallet. That of a contract is the wallet at its address.
+    suspended: bool  # Whether the user is suspended in the financial zone.
+    balances: List[MirrorBalance]  # One entry per bound token, in order of first sync.
+    revocations: int  # How often the user has revoked its standing authority in the financial zone.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmAccountRecord:
+    "An account of the EVM: a contract, or an address that has called one."
+    address: Address  # The address.
+    links: Links  # Version and hash links.
+    nonce: int  # The nonce.
+    code_hash: Hash | None = None  # Keccak-256 of the code; absent if there is none.
+    ether: Hash | None = None  # The ether balance as a big-endian word. Only Ethereum's conformance tests have any.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmCodeRecord:
+    "The code of one or more contracts."
+    code_hash: Hash  # Keccak-256 of the code.
+    links: Links  # Version and hash links.
+    code: bytes  # The runtime code. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmStorageRecord:
+    "A storage slot of a contract. A cleared slot keeps its row."
+    address: Address  # The contract.
+    slot: Hash  # The slot, as a big-endian word.
+    links: Links  # Version and hash links.
+    value: Hash  # The value, as a big-endian word.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmLog:
+    "An event that a contract emitted."
+    address: Address  # The contract.
+    topics: List[Hash]  # Up to four topics.
+    data: bytes  # The data. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmCall:
+    "A call or deployment that an operation made."
+    operation: int  # Zero-based index of the operation.
+    from_: Address  # The caller.
+    nonce: int  # The caller's nonce before the call.
+    to: Address | None = None  # The contract that was called; absent for a deployment.
+    created: Address | None = None  # The contract that a successful deployment created.
+    gas_used: int  # The gas used, after refunds.
+    output: bytes  # The first 2,048 bytes of the return or revert data. JSON form: hexadecimal digits.
+    output_bytes: int  # The length of all that data, in bytes.
+    logs: List[EvmLog]  # The events, in order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EvmReceiptRecord:
+    "What the contracts of one transaction did."
+    hash: Hash  # The hash of the Ethereum transaction; for any other transaction, its id.
+    links: Links  # Version and hash links.
+    result: ResultCode  # The result of the transaction.
+    calls: List[EvmCall]  # All calls if it succeeded; otherwise only the call that failed, without events.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeCounters:
+    "How far one side of a bridge has got. Packets are handled in order."
+    sent: int  # Number of packets sent.
+    received: int  # Number of the other side's packets that were received.
+    finished: int  # Number of sent packets whose acknowledgement has arrived.
+
+BridgeHaltReason: TypeAlias = Literal["foreign_fork", "wrong_packet", "governors"]  # Why a bridge has halted.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeHalt:
+    "The halt of a bridge. Nothing crosses until the governors resume it."
+    reason: BridgeHaltReason  # The reason.
+    since_ms: int  # Ledger time at which it began.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeRecord:
+    "A bridge. Its versions are the attested history of the foreign chain."
+    id: BridgeId  # The bridge id.
+    links: Links  # Version and hash links.
+    name: str  # The unique name.
+    chain_id: int  # The EIP-155 id of the foreign chain.
+    contract: Address  # The bridge contract there.
+    escrow: WalletId  # The wallet whose held funds are the escrow. Nobody has its key.
+    signers: BridgeSigners  # The current signers.
+    head: ForeignBlock | None = None  # The newest block that they have attested.
+    counters: BridgeCounters  # This side's counters.
+    guests: List[TokenId]  # The guest tokens, in order of listing.
+    epoch: int  # The number of halts and resumptions. An attestation is valid for one epoch.
+    halt: BridgeHalt | None = None  # Present while the bridge is halted, which is when the epoch is odd.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeUsage:
+    "The used part of a token bucket that refills by its daily limit per day."
+    used: Amount  # The amount that counted against the limit at `at_ms`.
+    at_ms: int  # Ledger time of the last transfer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ErasedDeposit:
+    "A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is not paid again."
+    hash: Hash  # The digest of its sender, receiver, amount and timeout.
+    timeout_s: int  # Its timeout, in seconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeTokenRecord:
+    "A token that may cross a bridge."
+    bridge: BridgeId  # The bridge.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    guest: Address | None = None  # For a guest token, its contract on the foreign chain.
+    limits: BridgeLimits  # The limits.
+    outbound: BridgeUsage  # The use of the outbound limit.
+    inbound: BridgeUsage  # The use of the inbound limit.
+    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed refunds.
+    unclaimed: Amount  # The sum of the unclaimed refunds.
+    shortfall: Amount  # What forks have left without backing, and nobody has covered.
+    erased: List[ErasedDeposit]  # The newest erased deposits, oldest first.
+
+BridgeDirection: TypeAlias = Literal["outbound", "inbound"]  # The direction of a transfer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BridgeTransferRecord:
+    "A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood."
+    bridge: BridgeId  # The bridge.
+    direction: BridgeDirection  # The direction.
+    sequence: int  # The packet's number in its direction, starting at 1.
+    links: Links  # Version and hash links.
+    denom: str  # The packet's ICS-20 denomination.
+    token: TokenId | None = None  # The token.
+    wallet: WalletId | None = None  # The sender or receiver on this ledger.
+    address: Address  # The receiver or sender on the foreign chain.
+    amount: Amount  # The amount.
+    timeout_s: int  # The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
+    result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded. A deposit that was paid and then erased has `foreign_fork`, until another packet takes its number.
+    unclaimed: bool  # Whether its refund could not be paid, and waits in the escrow for a `claim`.
+    packet_hash: Hash  # The Keccak-256 hash of the packet, which its acknowledgement repeats.
+    head: ForeignBlock | None = None  # The foreign block with which the packet or its acknowledgement was attested.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RevocationRecord:
+    "The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations."
+    user: UserId  # The user.
+    links: Links  # Version and hash links.
+    revoked_ms: int  # Ledger time of the revocation.
+    used_exemption: bool  # Whether its transaction replaced all of the user's keys and was exempt from the log budget.
+
+PaymentRequestStatus: TypeAlias = Literal["open", "paid", "cancelled", "expired"]  # The status of a payment request.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaymentRequestRecord:
+    "A request for one payment, which its payee has signed and anyone can pay once."
+    id: PaymentRequestId  # The id of the request.
+    links: Links  # Version and hash links.
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount: Amount  # The amount.
+    reference: str  # The reference that the payment gets.
+    created_ms: int  # Ledger time of creation.
+    expires_ms: int  # Last ledger time at which it can be paid.
+    status: PaymentRequestStatus  # The current status.
+    from_: WalletId | None = None  # The wallet that paid it.
+    payment: PaymentId | None = None  # The payment that paid it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class BooksRecord:
+    "The books of a token."
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+    default_category: str  # The category of the wallets that are not classified. It is permanent.
+    categories: int  # Number of categories in the chart.
+    closed_through: Date | None = None  # The last date of the last closed period.
+    backdated_height: int  # Height of the last block in which something was back-dated, or else the books were opened.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CategoryRecord:
+    "A category of a token's chart. It never changes."
+    token: TokenId  # The token.
+    category: str  # The category with all its levels, such as `assets:loans`.
+    links: Links  # Version and hash links.
+    normal_side: Side  # The side on which its balances normally are: debit for assets and expenses.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ReplacedCategory:
+    "The category that a wallet had before it was classified again."
+    category: str  # The category.
+    since: Date  # The first date on which it applied.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ClassificationRecord:
+    "The category of a wallet in one token, from a date on. The category on a date is that of the newest version that has begun by then."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    category: str  # The category.
+    normal_side: Side  # The category's normal side.
+    since: Date  # The first date on which it applies.
+    replaced: ReplacedCategory | None = None  # What the previous version says. Reports of earlier dates need it after that is pruned.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OverdraftSpan:
+    "The days on which a wallet can have been overdrawn, and by how much. This bounds the interest that can be charged without the owner's signature."
+    peak: Amount  # The highest overdraft, without the interest that was charged after it.
+    first: Date  # The first day.
+    last: Date | None = None  # The last day; absent while the wallet is overdrawn.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ImportedDays:
+    "The days of a wallet that an import has covered. Both are included."
+    import_: int  # The number of the import, or 0 if nothing can be added to it.
+    first: Date  # The first day.
+    last: Date  # The last day.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccrualRecord:
+    "What the ledger knows of a wallet's past in one token: its interest, debts and imports."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    links: Links  # Version and hash links.
+    paid_through: Date | None = None  # The last day for which its credit balance has earned interest.
+    charged_through: Date | None = None  # The last day for which its debit balance was charged interest.
+    paid_terms: InterestTerms | None = None  # The terms of the last period that was paid; absent once that has been reversed.
+    charged_terms: InterestTerms | None = None  # The terms of the last period that was charged; absent once that has been reversed.
+    backdated_height: int  # Height of the last block in which one of its entries was back-dated; 0 if there is none.
+    overdrawn: OverdraftSpan | None = None  # When it was overdrawn. Absent if it never was.
+    imports: List[ImportedDays]  # The days that imports have covered, oldest import first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CloseRecord:
+    "The close of a period. It never changes."
+    token: TokenId  # The token.
+    through: Date  # The last date of the period.
+    links: Links  # Version and hash links.
+    trial_balance: Hash  # The digest of the trial balance as of that date.
+    action: ActionId  # The action that closed it.
+    time_ms: int  # The ledger time of the close. No later block has an entry that counts for the period.
+    lines: List[ClosingLine]  # The trial balance.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankFlow:
+    "All payments so far in one direction between two banks."
+    total: Amount  # Their sum.
+    settled: Amount  # The part of the sum that the banks have settled.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class InterbankRecord:
+    "One bank's side of its agreement with another."
+    token: TokenId  # This bank's token.
+    other: TokenId  # The other bank's token.
+    links: Links  # Version and hash links.
+    terms: InterbankTerms  # This bank's terms.
+    signers: List[UserId]  # The issuers who signed the terms, and the owner of the settlement wallet.
+    revocations: int  # How often they had revoked their standing authority by then. A later revocation voids the terms.
+    sent: InterbankFlow  # The payments to the other bank's customers.
+    received: InterbankFlow  # The payments from them.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord  # A version of a row of any table.
 
 EvmVersion: TypeAlias = Literal["osaka"]  # The Ethereum hard fork whose rules contracts follow.
 
@@ -3172,12 +3275,6 @@ class RangesProof:
 StatementAnchor: TypeAlias = StateProof | AbsenceProof | VersionProof  # The proof of the last version in a `StatementProof`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class NumberedPosting:
-    "A posting with its number in its transaction."
-    number: int  # Zero-based index among all postings of the transaction.
-    posting: Posting  # The posting.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
 class StateJournal:
     "The postings of one transaction that touch one wallet state. The state's new version holds the hash of this value."
     transaction: TransactionId  # Transaction id; the chain id for a balance of the genesis.
@@ -3432,11 +3529,12 @@ class TokenView:
     issued: Amount  # Total ever issued, in the smallest unit.
     redeemed: Amount  # Total ever redeemed, in the smallest unit.
     supply: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts.
+    credit: Amount = 0  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap.
     policy: Policy = dataclasses.field(default_factory=Policy)  # The policy currently in force.
     charter: Policy = dataclasses.field(default_factory=Policy)  # The policy that the token was created with. No later policy may be stricter for holders.
     scheduled_policy: ScheduledPolicy | None = None  # A policy that has been announced but is not in force yet.
     authorities: List[AuthorityView] = ()  # The holders of each of the token's six roles, in role order.
-    frozen: Freeze | None = None  # The active freeze of the whole token, if any.
+    frozen: Freeze | None = None  # The freeze of the whole token that ends last, if any is in force.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class RecordView:
@@ -3463,6 +3561,13 @@ class QuotasView:
     limits: Quotas  # The limits in force: those that an operator set, and otherwise those of the genesis.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class SuspensionView:
+    "A suspension that is in force."
+    since_ms: int  # Its start, in milliseconds since 1970-01-01 UTC.
+    operator: UserId  # The operator who ordered it.
+    reason: Reason | None = None  # The justification; null without the scope `read-all`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class UserView:
     "A user."
     id: UserId  # User id.
@@ -3470,7 +3575,7 @@ class UserView:
     label: LabelView | None = None  # The user's label, if any.
     wallets: List[WalletId]  # The user's wallets in ascending order of id; at most `PAGE_MAX`.
     quotas: QuotasView | None = None  # The user's usage and limits; absent for an operator, who has none.
-    suspension: SuspensionRecord | None = None  # The suspension in force, if any.
+    suspension: SuspensionView | None = None  # The suspension in force, if any.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class UserSummary:
@@ -3520,6 +3625,7 @@ FreezeScope: TypeAlias = Literal["wallet", "user", "token"]  # What a freeze app
 @dataclass(frozen=True, kw_only=True, slots=True)
 class FreezeView:
     "A freeze that is in force on a balance."
+    action: ActionId  # The action that imposed it. Lifting the freeze names this id.
     scope: FreezeScope  # What is frozen.
     direction: Direction  # The payments that are blocked.
     until_ms: int | None = None  # The last time at which it applies, in milliseconds since 1970-01-01 UTC; null until it is lifted.
@@ -3702,6 +3808,8 @@ class JournalPage:
     entries: List[JournalEntry]  # The entries. A page can be shorter than its limit although more follow.
     next_cursor: str | None = None  # Pass as `cursor` to get the next page; null on the last page.
 
+DateBasis: TypeAlias = Literal["booking_date", "value_date"]  # The date by which a statement selects its entries and computes its balances.
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Statement:
     "A statement, or one page of a long one. The balances and totals are those of the page."
@@ -3712,6 +3820,7 @@ class Statement:
     from_: str | None = None  # The first date, if one was given.
     to: str | None = None  # The last date, if one was given.
     time_zone: str  # The time zone of the dates: an IANA name, or the POSIX TZ rule of the token's books.
+    by: DateBasis  # The date by which the entries are selected. Either way they are in the order of booking.
     from_ms: int  # The start of the period, in milliseconds since 1970-01-01 UTC.
     to_ms: int  # The first millisecond after the period.
     opening_balance: SignedAmount  # The booked balance at the start, which includes the held funds.
@@ -3724,12 +3833,12 @@ class Statement:
     closing_available: SignedAmount  # The booked balance less the held funds at the end, without any credit line or floor.
     entries: List[JournalEntry]  # The booked entries, oldest first. Their running balance is `booked`.
     hold_entries: List[JournalEntry]  # The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released.
-    is_final: bool  # Whether this is the last page and the ledger has a block after the period, so that no entry can be added.
+    is_final: bool  # Whether this is the last page and no entry can be added: the ledger has a block after the period or, by value date, the period is closed.
     next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
 
 PaymentStatus: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "partly_refunded", "refunded", "partly_reversed", "reversed"]  # The present status of a payment or hold.
 
-PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed"]  # What happened to a payment or hold.
+PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed", "reinstated"]  # What happened to a payment or hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentStep:
@@ -3764,7 +3873,8 @@ class PaymentView:
     fee: Amount  # The fee that the payer paid on top, in its own token.
     refunded: Amount  # The sum of the refunds so far.
     refundable: Amount  # What is left to refund after all refunds and reversals so far.
-    reversed: Amount  # The sum of the reversals so far, including what the payee still owes as a claim.
+    reversed: Amount  # The sum of the reversals and of the seizures that made it good, without what was reinstated.
+    unrecovered: Amount  # The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
     reference: str  # The reference, or empty.
     item: str | None = None  # The id of the hold, bundle or schedule that made the payment.
     label: OperationLabel | None = None  # Its own or inherited label, if it has one that the client may read.
@@ -3792,8 +3902,10 @@ class HoldView:
     to: WalletId  # The wallet that is paid.
     agent: UserId | None = None  # The user who captures or releases the hold; null for the owner of `to`.
     is_linked: bool  # Whether it is captured or released together with other holds.
+    is_disputed: bool  # Whether it is open, and its payer or another in its chain has revoked its standing authority since. A capture then needs the signature of that payer or of an operator.
     amount: Amount  # Its amount after all increases and decreases, including what was captured.
     remaining: Amount  # The amount that is still on hold, without its fee; 0 once it has ended.
+    taken: Amount  # How much seizures and reversals have taken of what was on hold.
     tolerance: Amount  # How much its last capture may exceed `remaining`.
     captured: Amount  # The amount that was captured.
     refunded: Amount  # The part of `captured` that was refunded.
@@ -3911,6 +4023,7 @@ class TrialBalance:
     categories: List[CategoryTotal]  # The categories with their descendants' balances, each parent before its children.
     digest: Hash | None = None  # The digest to which the close of a period ending on `date` commits; null without a date or without books. It does not cover the division by `label`.
     closed_with: Hash | None = None  # The digest to which such a close has committed; null if there is none. If the two differ, the accountant has signed a wrong trial balance.
+    is_from_close: bool  # Whether the lines are those that the close has recorded, because the blocks from which the node would compute them are pruned. They then have no `label`, and `accounts` is 0.
     total_debit: Amount  # The sum of the debit balances.
     total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
 
@@ -3940,6 +4053,7 @@ class Accrual:
     wallet: WalletId  # The wallet.
     amount: Amount  # The interest for the whole period, which can be zero.
     accrued_through: Date | None = None  # The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it.
+    is_booked: bool  # Whether the last interest that was paid had exactly the requested period and terms.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccrualPage:
@@ -3973,7 +4087,7 @@ class InterbankPosition:
     net_position: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
     agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
-EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPayment:
@@ -3988,7 +4102,7 @@ class EventPayment:
     amount: Amount  # The amount, without its fee.
     reference: str | None = None  # Payment reference, or empty; null in `payment.refunded`.
     item: str | None = None  # The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`.
-    returned: Amount | None = None  # In the events of refunds and reversals: how much of it has been refunded and reversed so far. If a reversal followed money through it, only what reversals took.
+    returned: Amount | None = None  # In the events of refunds and reversals: how much of it has been refunded and reversed so far.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventMovement:
@@ -4058,7 +4172,9 @@ class EventWallet:
 class EventFreeze:
     "A freeze that was set or lifted."
     token: TokenId  # Token id.
-    direction: Direction | None = None  # The payments that are blocked; null if the freeze was lifted.
+    action: ActionId  # The action that imposed the freeze, which identifies it.
+    blocked: Direction | None = None  # The payments that all freezes of the target block after the transaction; null if none is left.
+    direction: Direction | None = None  # The payments that this freeze blocks; null if it was lifted.
     until_ms: int | None = None  # Last time at which the freeze applies. It then lapses without an event.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -4103,7 +4219,7 @@ class Event:
     wallet: EventWallet | None = None  # The wallet, in `wallet.*`.
     user: UserId | None = None  # The user, in `user.*`; the author, with a `hold_change`.
     freeze: EventFreeze | None = None  # The freeze, in `*.frozen` and `*.unfrozen`.
-    justification: Reason | None = None  # The reason that was given for a freeze or a suspension, or for ending one.
+    justification: Reason | None = None  # The reason that was given for a freeze or a suspension, or for ending one. Only officers get it.
     close: EventClose | None = None  # The close, in `period.closed`.
     order: OrderUpdate | None = None  # The order, in `order.updated`.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
