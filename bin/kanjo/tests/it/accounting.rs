@@ -140,6 +140,8 @@ fn a_hold_is_pending_until_its_capture_and_a_balance_names_its_freezes() {
         "Pending, not booked: 200.00 held",
     ];
     let text = assert_prints(&fixture, "statement alice --token EUR --proof s.proof", &statement);
+    let reported = fixture.json("statement alice --token EUR --unverified");
+    assert_eq!(reported, fixture.json("statement alice --token EUR"));
     assert!(!text.contains("120.00"), "{text}");
     let proven = ["not booked: hold of 12000", "47000 booked, 20000 held, 27000 available"];
     assert_prints(&fixture, "proof check s.proof --genesis ledger/genesis.json", &proven);

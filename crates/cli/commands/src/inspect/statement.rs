@@ -1,13 +1,17 @@
 //! `kanjo statement`: a wallet's entries for a range of dates.
 //!
 //! A statement is computed from proofs, so a node can neither omit nor invent an entry. Only the
-//! labels and payee names in its files are the node's word.
+//! labels and payee names in its files are the node's word. With `--unverified` all of it is, and
+//! the output says so.
 
 use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use kanjo_api::TokenRef;
-use kanjo_api::journal::{DateBasis, END_OF_TIME_MS, JournalEntry, Period, Statement, TokenUnit};
+use kanjo_api::journal::{
+    DateBasis, END_OF_TIME_MS, JournalEntry, Period, Statement, StatementQuery, TokenUnit,
+    TotalTooLarge,
+};
 use kanjo_bank_files::iso20022::{MessageHeader, camt};
 use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::{WriteError, zengin};
@@ -28,7 +32,8 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 const PRUNED_HINT: &str = "a proof needs the wallet's last entry before the period: use a node with \
-    the full history, or the unverified GET /v1/wallets/{id}/statement";
+    the full history, or take the node's word with --unverified";
+const UNVERIFIED: &str = "Not verified: this statement is the node's word.";
 
 /// Options of `kanjo statement`.
 #[derive(Debug, Args)]
@@ -73,6 +78,10 @@ pub struct StatementArgs {
     /// Also write the statement's proof to FILE, for 'kanjo proof check'.
     #[arg(long, value_name = "FILE")]
     proof: Option<PathBuf>,
+    /// Take the node's word. A node that has pruned the wallet's last entry before the period
+    /// can state the period, but cannot prove it.
+    #[arg(long, conflicts_with = "proof")]
+    unverified: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -192,9 +201,59 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
     });
     let period = Period::of_token(from, to, zone, &unit).and_then(|it| it.dated_by(by, &unit));
     let period = period.map_err(CliError::usage)?;
-    let range_ms = period.from_ms..booked_until_ms(&session, unit.id, &period);
+    let is_file = args.csv || args.format.is_some();
+    let Fetched { mut statement, as_of_ms, assurance } = match args.unverified {
+        true => fetch_reported(&session, args, wallet, &unit, &period)?,
+        false => fetch_proven(&session, args, wallet, &unit, &period, books.as_ref())?,
+    };
+    if !args.unverified && (is_file || ctx.json) {
+        session.client.annotate_statement(&mut statement)?;
+    }
+    if !is_file {
+        ctx.output(&statement, || {
+            print_statement(&session, &statement, &period);
+            if !args.unverified {
+                say!("{} {assurance}", green("✓"));
+            }
+        })?;
+        if args.unverified {
+            note(&assurance);
+        }
+        return Ok(());
+    }
+    let unlabelled = statement.entries.iter().filter(|entry| entry.label_unavailable).count();
+    write_file(&file(&session, args, statement, &period, as_of_ms)?)?;
+    if unlabelled > 0 {
+        note(&format!("warning: the node cannot read the external ids of {unlabelled} entries"));
+    }
+    note(&assurance);
+    if !args.unverified {
+        note("External ids and payee names are as the node reports them.");
+    }
+    Ok(())
+}
+
+/// A whole statement.
+struct Fetched {
+    statement: Statement,
+    /// The time up to which it is complete.
+    as_of_ms: u64,
+    /// A sentence that says how far it can be trusted.
+    assurance: String,
+}
+
+/// Computes the statement from proofs, and writes the proof if one is wanted.
+fn fetch_proven(
+    session: &Session,
+    args: &StatementArgs,
+    wallet: WalletId,
+    unit: &TokenUnit,
+    period: &Period,
+    books: Option<&BooksRecord>,
+) -> CliResult<Fetched> {
+    let range_ms = period.from_ms..booked_until_ms(session, unit.id, period);
     let fetch = |after| {
-        let mut page = ProvenPage::fetch(&session, wallet, unit.id, &range_ms, after)?;
+        let mut page = ProvenPage::fetch(session, wallet, unit.id, &range_ms, after)?;
         page.statement.lines.retain(|line| period.place_of(line).is_le());
         CliResult::Ok(page)
     };
@@ -210,35 +269,58 @@ pub fn statement(ctx: &Context, args: &StatementArgs) -> CliResult {
         let text = whole.file.to_json().map_err(too_long)?;
         std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
     }
-    let is_final = is_final(&whole, &period, books.as_ref());
+    let is_final = is_final(&whole, period, books);
     let VerifiedStatement { opening, lines, .. } = *whole.statement;
-    let mut statement = Statement::of_lines(wallet, &unit, &period, opening, lines)
+    let mut statement = Statement::of_lines(wallet, unit, period, opening, lines)
         .map_err(|error| CliError::new("total_too_large", error))?;
     statement.is_final = is_final;
     let height = whole.at.height;
     let time = utc(whole.at.time_ms);
-    let coverage = match statement.is_final {
+    let coverage = match is_final {
         true => "no entry is missing, and the period is over.".to_owned(),
         false => format!("complete up to block {height} ({time}); later blocks can add entries."),
     };
-    let is_file = args.csv || args.format.is_some();
-    if is_file || ctx.json {
-        session.client.annotate_statement(&mut statement)?;
+    let assurance = format!("Verified against the genesis: {coverage}");
+    Ok(Fetched { statement, as_of_ms: whole.at.time_ms, assurance })
+}
+
+/// Joins the pages of the statement that the node reports.
+fn fetch_reported(
+    session: &Session,
+    args: &StatementArgs,
+    wallet: WalletId,
+    unit: &TokenUnit,
+    period: &Period,
+) -> CliResult<Fetched> {
+    let as_of_ms = session.client.status()?.time_ms;
+    let query = StatementQuery {
+        token: TokenRef::Number(unit.id),
+        from: args.from.clone(),
+        to: args.to.clone(),
+        time_zone: args.time_zone.clone(),
+        by: Some(period.by),
+    };
+    let add = |sum: Amount, amount| {
+        sum.checked_add(amount).ok_or_else(|| CliError::new("total_too_large", TotalTooLarge))
+    };
+    let mut whole = session.client.statement(wallet, &query, None)?;
+    while let Some(cursor) = whole.next_cursor.take() {
+        let mut page = session.client.statement(wallet, &query, Some(&cursor))?;
+        whole.entries.append(&mut page.entries);
+        whole.hold_entries.append(&mut page.hold_entries);
+        whole = Statement {
+            total_debits: add(whole.total_debits, page.total_debits)?,
+            total_credits: add(whole.total_credits, page.total_credits)?,
+            closing_balance: page.closing_balance,
+            closing_reserved: page.closing_reserved,
+            closing_available: page.closing_available,
+            is_final: page.is_final,
+            next_cursor: page.next_cursor,
+            ..whole
+        };
     }
-    if !is_file {
-        return ctx.output(&statement, || {
-            print_statement(&session, &statement, &period);
-            say!("{} Verified against the genesis: {coverage}", green("✓"));
-        });
-    }
-    let unlabelled = statement.entries.iter().filter(|entry| entry.label_unavailable).count();
-    write_file(&file(&session, args, statement, &period, whole.at.time_ms)?)?;
-    if unlabelled > 0 {
-        note(&format!("warning: the node cannot read the external ids of {unlabelled} entries"));
-    }
-    note(&format!("Verified against the genesis: {coverage}"));
-    note("External ids and payee names are as the node reports them.");
-    Ok(())
+    whole.symbol.clone_from(&unit.symbol);
+    Ok(Fetched { statement: whole, as_of_ms, assurance: UNVERIFIED.to_owned() })
 }
 
 /// Returns the statement as CSV or as a bank file. A local name stands in for a payee name that is

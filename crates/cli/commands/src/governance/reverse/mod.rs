@@ -230,9 +230,7 @@ impl Reversal<'_> {
             "funds_moved" if plan.payments.iter().filter(|it| !it.is_fee()).count() > 1 => {
                 "reverse single payments (TX-N), or name those that passed the funds on: --follow TX"
             }
-            "interest_accrued" => {
-                "reverse the later interest first; a payment can also count for today: --value-date today"
-            }
+            "interest_accrued" => "reverse the wallet's later interest first",
             "date_too_early" => "choose a --value-date on or after that of the last payment",
             _ => return error,
         };
