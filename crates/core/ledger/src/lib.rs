@@ -62,6 +62,7 @@ pub use admission::{
 pub use execute::Ledger;
 pub use execute::calls::CallError;
 pub use execute::dry_run::DryRunOutcome;
+pub use execute::growth::{GROWTH_BYTES_MIN, growth_charge};
 pub use execute::parallel::{PARALLEL_RUN_MAX, Parallelism, SubChainTask, SubChainThreads};
 pub use genesis::genesis_rows;
 pub use kanjo_expression::TRANSACTION_WORK_MAX;
@@ -71,7 +72,6 @@ pub use state::supply::SupplyMismatch;
 pub use state::undo::RollbackEffects;
 pub use state::windows::{FirstOutcome, Remembered};
 pub use state::{BlockContext, State};
-pub use transaction::growth::{GROWTH_BYTES_MIN, growth_charge};
 pub use transaction::money::dry_run::{PlannedMovement, PlannedState};
 pub use transaction::relations::Violation;
 pub use work::{BLOCK_WORK_MAX, DUE_WORK_MAX};

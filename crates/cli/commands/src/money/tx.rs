@@ -218,8 +218,9 @@ fn review(ctx: &Context, path: &Path) -> CliResult {
     ctx.output(&json, || say!("  signed    {found} of {needed}"))
 }
 
-/// Signs a draft file, or all in a directory, with `keys`, or with the matching keys in the home directory. The last
-/// argument names the commands to suggest for further signing and for submitting.
+/// Signs a draft file, or all in a directory, with `keys`, or with the matching keys in the home
+/// directory. The last argument names the commands to suggest for further signing and for
+/// submitting.
 pub fn sign_file(
     ctx: &Context,
     path: &Path,

@@ -10,6 +10,7 @@ mod batch;
 pub(crate) mod calls;
 mod checks;
 pub(crate) mod dry_run;
+pub(crate) mod growth;
 mod idempotency;
 mod notice;
 pub(crate) mod parallel;

@@ -2,7 +2,7 @@
 //!
 //! A row holds quota only while it is open or live, so that its holder can always get the quota
 //! back. A row that nobody can remove, such as an external id or a refund, holds none: it is
-//! growth, whose rate the [growth budget](crate::transaction::growth) bounds.
+//! growth, whose rate the [growth budget](crate::growth_charge) bounds.
 //!
 //! The one match here is exhaustive, so a new table must state its cost.
 

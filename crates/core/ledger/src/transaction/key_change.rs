@@ -6,12 +6,12 @@
 //! - only **removes** keys; or
 //! - only revokes, for the first time since the keys were changed or recovered.
 //!
-//! None of these holds for an hour after an exempt replacement, unless the user has changed its keys
-//! or revoked again since. Only a thief who has taken the account over can cause that.
+//! None of these holds for an hour after an exempt replacement, unless the user has changed its
+//! keys or revoked again since. Only a thief who has taken the account over can cause that.
 //!
 //! # Invariant
-//! Exempt transactions are bounded: a user has one replacement per hour and one per transaction that
-//! is not exempt, and between these it can only run out of keys to remove.
+//! Exempt transactions are bounded: a user has one replacement per hour and one per transaction
+//! that is not exempt, and between these it can only run out of keys to remove.
 
 use crate::state::table::Row as _;
 use crate::transaction::Transaction;

@@ -4,7 +4,7 @@
 //! of its effects, and only effects that need money, a granted right or another quota have one.
 //! The charge is known after execution. If it does not fit, the transaction is refused, so a user
 //! who has run out can still do all that is free. `docs/concepts/quotas.md` lists the allowances.
-//! The leader bounds the rate of what is free here by the [growth budget](super::growth).
+//! The leader bounds the rate of what is free here by the [growth budget](crate::growth_charge).
 //!
 //! # Invariants
 //! - Only the author is charged, and nobody if an operator signs.

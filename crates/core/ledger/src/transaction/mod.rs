@@ -10,7 +10,6 @@
 
 pub(crate) mod commit;
 pub(crate) mod cost;
-pub(crate) mod growth;
 mod key_change;
 pub(crate) mod log_budget;
 pub(crate) mod money;

@@ -199,7 +199,8 @@ impl Maintenance {
         let is_needed = || {
             let (membership, me) = (self.cluster.membership(), self.cluster.me);
             let up = self.cluster.reachable();
-            // A new member starts to vote at any moment, and may then be needed in place of one that is down.
+            // A new member starts to vote at any moment, and may then be needed in place of one
+            // that is down.
             if membership.voters().all(|(voter, _)| voter != me) {
                 return membership.voters().any(|(voter, _)| !up.contains(&voter));
             }

@@ -6,7 +6,8 @@
 //!
 //! # Invariants
 //! - A booking takes no money from a wallet whose owner has not approved it, or that is frozen. The
-//!   one exception is interest, up to the policy's maximum rate, on a debt that the ledger has seen.
+//!   one exception is interest, up to the policy's maximum rate, on a debt that the ledger has
+//!   seen.
 //! - A wallet's interest periods on each side follow each other without overlap.
 
 use crate::ops::books::check_computed_from;

@@ -120,8 +120,8 @@ impl Transaction<'_> {
         self.check_token_freeze(token, leaves, enters)
     }
 
-    /// Fails with a movement's concealed cause, if it has one: at the end of the transaction, unless
-    /// the result is needed at once.
+    /// Fails with a movement's concealed cause, if it has one: at the end of the transaction,
+    /// unless the result is needed at once.
     pub(super) fn report_last(
         &mut self,
         movement: &Movement,

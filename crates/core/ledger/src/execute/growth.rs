@@ -5,7 +5,7 @@
 //!
 //! # Invariant
 //! Whatever is exempt is bounded otherwise: by a right that only operators grant, by the
-//! [log budget](super::log_budget), or by the budget of whoever caused it.
+//! [log budget](crate::transaction::log_budget), or by the budget of whoever caused it.
 
 use crate::ops::governance::suspension::groups_of;
 use crate::state::State;
