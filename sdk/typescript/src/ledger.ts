@@ -1510,8 +1510,8 @@ export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Li
 export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date, replaced: c.option(ReplacedCategory) });
 
 /** The days on which a wallet can have been overdrawn, and by how much. This bounds the interest that can be charged without the owner's signature. */
-export type OverdraftSpan = { peak: Amount; first: Date; last: Date | null };
-export const OverdraftSpan: c.Codec<OverdraftSpan> = c.struct({ peak: Amount, first: Date, last: c.option(Date) });
+export type OverdraftSpan = { peak: Amount; first: Date; last: Date | null; debt_days: Amount; counted_until: Date };
+export const OverdraftSpan: c.Codec<OverdraftSpan> = c.struct({ peak: Amount, first: Date, last: c.option(Date), debt_days: Amount, counted_until: Date });
 
 /** The days of a wallet that an import has covered. Both are included. */
 export type ImportedDays = { import: number; first: Date; last: Date };

@@ -127,6 +127,11 @@ pub struct OverdraftSpan {
     pub first: Date,
     /// The last day; absent while the wallet is overdrawn.
     pub last: Option<Date>,
+    /// At least the sum of the overdrafts on the days before `counted_until`, in smallest units
+    /// times days, less the part on which interest has been charged.
+    pub debt_days: Amount,
+    /// The first day that `debt_days` does not count.
+    pub counted_until: Date,
 }
 
 /// The days of a wallet that an import has covered. Both are included.

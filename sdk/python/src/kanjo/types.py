@@ -2530,7 +2530,7 @@ class Quotas:
     bundles: int  # Open bundles that the user proposed.
     proposals: int  # Undecided administrative actions that the user proposed.
     relations: int  # Tables and views that the user created and that are not dropped.
-    storage_bytes: int  # Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
+    storage_bytes: int  # Estimated memory, in bytes, of the user's open items, attributes and table rows.
     log_bytes: int  # Bytes that the user's failed and other chargeable transactions have added to the log. Usage falls by the limit in every hour.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2967,6 +2967,8 @@ class OverdraftSpan:
     peak: Amount  # The highest overdraft, without the interest that was charged after it.
     first: Date  # The first day.
     last: Date | None = None  # The last day; absent while the wallet is overdrawn.
+    debt_days: Amount  # At least the sum of the overdrafts on the days before `counted_until`, in smallest units times days, less the part on which interest has been charged.
+    counted_until: Date  # The first day that `debt_days` does not count.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ImportedDays:

@@ -13,9 +13,10 @@
 use crate::ops::books::check_computed_from;
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
+use crate::transaction::money::credit::count_debt_days;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::books::{AccrualRecord, OverdraftSpan};
+use kanjo_types::books::AccrualRecord;
 use kanjo_types::interest::{InterestTerms, Rounding};
 use kanjo_types::invariant::narrow;
 use kanjo_types::journal::{AccruedPeriod, Item, Posting, PostingKind, Side};
@@ -28,6 +29,8 @@ use std::collections::BTreeMap;
 
 /// The work of computing the interest of one day.
 const INTEREST_DAY: usize = 8;
+/// The days of the shortest year of any day count, times the parts of a rate.
+const YEAR_DAYS_PPM: u128 = 360 * 1_000_000;
 
 /// Makes a booking that the issuer has approved.
 pub(crate) fn book(
@@ -75,15 +78,21 @@ pub(crate) fn pay_interest(tx: &mut Transaction<'_>, operation: &PayInterest) ->
     book(tx, reason, payment.posting(PostingKind::Interest).with_item(item))?;
     let mut accrual = tx.accrual(wallet, token);
     accrual.set(side, Some(period.last), Some(terms));
-    // A charge that is later reversed must not have raised the bound on the next one.
     if let (Some(span), Some(earlier)) = (&mut accrual.overdrawn, before.overdrawn) {
+        // A charge that is later reversed must not have raised the bound on the next one.
         span.peak = span.peak.min(earlier.peak);
+        if reason == MoveReason::DebtInterest {
+            let overdraft = tx.current_state(wallet, token).1.overdraft;
+            count_debt_days(span, day_after(period.last), overdraft);
+            let charged = debt_days_for(amount, highest.rate_ppm);
+            span.debt_days.0 = span.debt_days.0.saturating_sub(charged);
+        }
     }
     tx.put_accrual(accrual);
     Ok(())
 }
 
-/// If `posting` booked interest, frees its days, because all of it has gone back.
+/// If `posting` booked interest, frees its days, because all of it has been reversed.
 ///
 /// # Errors
 /// [`ResultCode::InterestAccrued`] if a later period stands, which has borne interest on this one.
@@ -98,8 +107,16 @@ pub(crate) fn free_interest_days(tx: &mut Transaction<'_>, posting: &Posting) ->
     let accrual = accrual.filter(|it| it.through(side) == Some(period.last));
     let mut accrual = accrual.ok_or(ResultCode::InterestAccrued)?;
     accrual.set(side, previous, None);
+    if let Some(span) = accrual.overdrawn.as_mut().filter(|_| side == Side::Debit) {
+        let freed = debt_days_for(posting.amount, rate_limit_ppm(tx, posting.token));
+        span.debt_days.0 = span.debt_days.0.saturating_add(freed);
+    }
     tx.put(accrual);
     Ok(())
+}
+
+fn rate_limit_ppm(tx: &Transaction<'_>, token: TokenId) -> u32 {
+    tx.policy(token, tx.time_ms()).map_or(INTEREST_MAX_DEFAULT_PPM, Policy::interest_limit_ppm)
 }
 
 /// Checks the rate of `terms`, and returns the most that the policy permits for their period.
@@ -108,8 +125,7 @@ fn highest_terms(
     token: TokenId,
     terms: InterestTerms,
 ) -> Result<InterestTerms, ResultCode> {
-    let policy = tx.policy(token, tx.time_ms());
-    let rate_ppm = policy.map_or(INTEREST_MAX_DEFAULT_PPM, Policy::interest_limit_ppm);
+    let rate_ppm = rate_limit_ppm(tx, token);
     if terms.rate_ppm > rate_ppm {
         return Err(ResultCode::InterestTooHigh);
     }
@@ -118,14 +134,29 @@ fn highest_terms(
     Ok(InterestTerms { rate_ppm, rounding: Rounding::Up, ..terms })
 }
 
-/// Returns the interest on the highest debt that a wallet can have had on each day.
+/// Returns the most interest that a wallet can owe for a period: that on its highest debt on each
+/// day, and at most that on all of its debt on which none has been charged.
 fn interest_on_debt(tx: &Transaction<'_>, accrual: &AccrualRecord, terms: InterestTerms) -> Amount {
-    let Some(OverdraftSpan { peak, first, last }) = accrual.overdrawn else { return Amount::ZERO };
+    let Some(mut span) = accrual.overdrawn else { return Amount::ZERO };
     let overdraft = tx.current_state(accrual.wallet, accrual.token).1.overdraft;
-    let debt = SignedAmount::from(peak.max(overdraft));
-    let repaid = last.map(|last| (last.plus_days(1).unwrap_or(Date::MAX), debt.negated()));
-    let changes = [(first, debt)].into_iter().chain(repaid).collect();
-    terms.interest(SignedAmount::default(), &changes).unwrap_or(Amount(u128::MAX))
+    let debt = SignedAmount::from(span.peak.max(overdraft));
+    let repaid = span.last.map(|last| (day_after(last), debt.negated()));
+    let changes = [(span.first, debt)].into_iter().chain(repaid).collect();
+    let on_peak = terms.interest(SignedAmount::default(), &changes).unwrap_or(Amount(u128::MAX));
+    count_debt_days(&mut span, day_after(terms.period.last), overdraft);
+    let product = span.debt_days.0.checked_mul(terms.rate_ppm.into());
+    on_peak.min(Amount(product.map_or(u128::MAX, |it| it / YEAR_DAYS_PPM + 1)))
+}
+
+/// Returns the debt, in smallest units times days, that bears `interest` at a rate. One unit is
+/// left out, because the interest may have been rounded up.
+fn debt_days_for(interest: Amount, rate_ppm: u32) -> u128 {
+    let product = interest.0.saturating_sub(1).saturating_mul(YEAR_DAYS_PPM);
+    product.checked_div(rate_ppm.into()).unwrap_or(0)
+}
+
+fn day_after(date: Date) -> Date {
+    date.plus_days(1).unwrap_or(Date::MAX)
 }
 
 /// Returns the interest on all that was ever issued or lent, which no balance can have exceeded.

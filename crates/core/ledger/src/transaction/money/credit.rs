@@ -15,6 +15,45 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Amount, Date, TokenId, WalletId};
 
+/// The days that the day count 30E/360 adds to February.
+const FEBRUARY_DAYS_ADDED: u128 = 2;
+
+/// Counts the days before `date` that are not counted yet, on which the debt was `overdraft`.
+pub(crate) fn count_debt_days(span: &mut OverdraftSpan, date: Date, overdraft: Amount) {
+    add_debt_days(span, overdraft.0, days_between(span.counted_until, date));
+    span.counted_until = span.counted_until.max(date);
+}
+
+fn add_debt_days(span: &mut OverdraftSpan, debt: u128, days: u128) {
+    span.debt_days.0 = span.debt_days.0.saturating_add(debt.saturating_mul(days));
+}
+
+fn days_between(first: Date, end: Date) -> u128 {
+    u128::try_from(end.days_since(first)).unwrap_or(0)
+}
+
+/// Returns the span after an overdraft has risen from `before` to `after`, with effect from `date`.
+fn with_more_debt(
+    earlier: Option<OverdraftSpan>,
+    date: Date,
+    before: Amount,
+    after: Amount,
+) -> OverdraftSpan {
+    let mut span = earlier.unwrap_or(OverdraftSpan {
+        peak: Amount::ZERO,
+        first: date,
+        last: None,
+        debt_days: Amount::ZERO,
+        counted_until: date,
+    });
+    count_debt_days(&mut span, date, before);
+    let days_counted = days_between(date, span.counted_until);
+    add_debt_days(&mut span, after.0 - before.0, days_counted);
+    let above_peak = after.0.saturating_sub(span.peak.0);
+    add_debt_days(&mut span, above_peak, FEBRUARY_DAYS_ADDED);
+    OverdraftSpan { peak: span.peak.max(after), first: span.first.min(date), last: None, ..span }
+}
+
 impl Transaction<'_> {
     /// Returns a token's credit outstanding.
     pub(crate) fn total_credit(&self, token: TokenId) -> Amount {
@@ -57,23 +96,18 @@ impl Transaction<'_> {
         let mut accrual = self.accrual(wallet, token);
         // The books may be opened later and in any time zone, whose date is within a day of UTC's.
         let today = Date::in_utc(self.time_ms());
-        let day = |offset| today.plus_days(offset).unwrap_or(today);
+        let date = self.value_date.or_else(|| self.today(token).ok());
+        let day = |offset| date.or(today.plus_days(offset)).unwrap_or(today);
         if after > before {
             self.reopen(wallet);
             let is_uncharged =
                 |it: &OverdraftSpan| it.last.is_none() || it.last > accrual.charged_through;
-            let mut span = OverdraftSpan {
-                peak: after,
-                first: self.value_date.unwrap_or(day(-1)),
-                last: None,
-            };
-            if let Some(earlier) = accrual.overdrawn.filter(is_uncharged) {
-                span.peak = span.peak.max(earlier.peak);
-                span.first = span.first.min(earlier.first);
-            }
-            accrual.overdrawn = Some(span);
-        } else if after == Amount::ZERO {
-            accrual.overdrawn.iter_mut().for_each(|span| span.last = Some(day(1)));
+            let earlier = accrual.overdrawn.filter(is_uncharged);
+            accrual.overdrawn = Some(with_more_debt(earlier, day(-1), before, after));
+        } else if let Some(span) = &mut accrual.overdrawn {
+            count_debt_days(span, day(1), before);
+            // A repayment that is dated before a later change counts from that change.
+            span.last = (after == Amount::ZERO).then_some(span.counted_until);
         }
         self.put_accrual(accrual);
         Ok(())

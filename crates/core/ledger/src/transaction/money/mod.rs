@@ -12,7 +12,7 @@
 pub(super) mod balance;
 mod checks;
 mod contracts;
-mod credit;
+pub(crate) mod credit;
 mod disclosure;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;

@@ -150,7 +150,13 @@ pub fn record() -> impl Strategy<Value = Record> {
                     links,
                     paid_through,
                     charged_through: last,
-                    overdrawn: paid_through.map(|first| OverdraftSpan { peak, first, last }),
+                    overdrawn: paid_through.map(|first| OverdraftSpan {
+                        peak,
+                        first,
+                        last,
+                        debt_days: peak,
+                        counted_until: first,
+                    }),
                     imports: days.into_iter().collect(),
                     ..AccrualRecord::new(wallet, token)
                 }

@@ -112,7 +112,13 @@ pub fn records() -> Vec<(&'static str, Record)> {
         paid_terms: None,
         charged_terms: None,
         backdated_height: 5,
-        overdrawn: Some(OverdraftSpan { peak: Amount(400), first: through, last: None }),
+        overdrawn: Some(OverdraftSpan {
+            peak: Amount(400),
+            first: through,
+            last: None,
+            debt_days: Amount(800),
+            counted_until: through,
+        }),
         imports: vec![ImportedDays { import: 7, first: Date::MIN, last: through }],
     };
     let (trial_balance, action) = (closing().digest(token, through), ActionId([0xac; 16]));
