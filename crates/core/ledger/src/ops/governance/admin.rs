@@ -78,6 +78,8 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
 /// proposed and again when it is executed.
 pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
     check_bridge_backing(tx, action)?;
+    let policy_permits =
+        |token: &TokenId| tx.policy(*token, tx.time_ms()).is_some_and(|it| permits(it, action));
     let is_permitted = match action {
         // Permitted even for a token without rules, whose roles may have been granted at
         // creation.
@@ -94,36 +96,25 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
             return check_closable(tx, *token, *through, *height);
         }
         AdminAction::SetPolicy { token, policy } => return check_policy(tx, *token, policy),
-        AdminAction::Freeze { token, .. }
-        | AdminAction::Unfreeze { token, .. }
-        | AdminAction::SetTerms { token, .. }
-        | AdminAction::Reverse { token, .. }
-        | AdminAction::Reinstate { token, .. }
-        | AdminAction::Seize { token, .. } => {
-            let policy = tx.policy(*token, tx.time_ms());
-            policy.is_some_and(|policy| permits(policy, action))
+        AdminAction::Freeze { token, until_ms, .. } => {
+            if policy_permits(token) && until_ms.is_some_and(|until| until < tx.time_ms()) {
+                return Err(ResultCode::InvalidTime);
+            }
+            policy_permits(token)
+        }
+        // What a contract is sent would repay its overdraft instead of raising its balance.
+        AdminAction::SetTerms { token, wallet, credit, .. } => {
+            policy_permits(token) && (credit.0 == 0 || !tx.is_contract_wallet(*wallet))
+        }
+        AdminAction::Reverse { token, overdraw, .. }
+        | AdminAction::Reinstate { token, overdraw, .. } => {
+            policy_permits(token) && !overdraw.iter().any(|wallet| tx.is_contract_wallet(*wallet))
+        }
+        AdminAction::Unfreeze { token, .. } | AdminAction::Seize { token, .. } => {
+            policy_permits(token)
         }
     };
-    if !is_permitted {
-        return Err(ResultCode::PolicyForbids);
-    }
-    match action {
-        // What a contract is sent would repay its overdraft instead of raising its balance.
-        AdminAction::SetTerms { wallet, credit, .. }
-            if credit.0 > 0 && tx.is_contract_wallet(*wallet) =>
-        {
-            Err(ResultCode::PolicyForbids)
-        }
-        AdminAction::Reverse { overdraw, .. } | AdminAction::Reinstate { overdraw, .. }
-            if overdraw.iter().any(|wallet| tx.is_contract_wallet(*wallet)) =>
-        {
-            Err(ResultCode::PolicyForbids)
-        }
-        AdminAction::Freeze { until_ms: Some(until_ms), .. } if *until_ms < tx.time_ms() => {
-            Err(ResultCode::InvalidTime)
-        }
-        _ => Ok(()),
-    }
+    if is_permitted { Ok(()) } else { Err(ResultCode::PolicyForbids) }
 }
 
 fn check_policy(tx: &Transaction<'_>, token: TokenId, policy: &Policy) -> OperationResult {
@@ -196,8 +187,9 @@ pub(crate) fn execute_action(
             let posting = Posting::new(PostingKind::Seizure, *token, accounts, *amount);
             let item = loss.map(|loss| make_good(tx, &proven, &posting, loss)).transpose()?;
             let posting = posting.with_item(item.unwrap_or(Item::Action(record.id)));
-            release_to_cover(tx, *from, *token, *amount)?;
-            tx.move_money(Movement::new(MoveReason::Seizure, posting)).map(drop)
+            let overdraws = release_to_cover(tx, *from, *token, *amount)? == *amount;
+            let movement = Movement::new(MoveReason::Seizure, posting);
+            tx.move_money(Movement { overdraws, ..movement }).map(drop)
         }
         AdminAction::SetPolicy { token, policy } => set_policy(tx, *token, policy),
         AdminAction::SetRole { token, grant } => {

@@ -322,10 +322,12 @@ pub(crate) fn recoverable_funds(tx: &Transaction<'_>, wallet: WalletId, token: T
     Amount((balance.0 + extra.reserved.0).saturating_sub(extra.overdraft.0))
 }
 
-/// Reduces a wallet's holds until its balance covers `needed`, for a reversal or a seizure.
-/// Returns as much of `needed` as the balance then covers.
+/// Reduces a wallet's holds by what it lacks of `needed`, for a reversal or a seizure. Returns as
+/// much of `needed` as can then be taken.
 ///
 /// The newest go first, because a hold made before the money arrived was not made with that money.
+/// What returns from a hold repays an overdraft, so the caller's movement must be allowed to
+/// overdraw the wallet. Within the returned amount, the overdraft does not exceed what it was.
 pub(crate) fn release_to_cover(
     tx: &mut Transaction<'_>,
     wallet: WalletId,
@@ -333,21 +335,26 @@ pub(crate) fn release_to_cover(
     needed: Amount,
 ) -> Result<Amount, ResultCode> {
     let wanted = needed.min(recoverable_funds(tx, wallet, token));
-    for key in tx.committed().holds_of(wallet, token) {
+    let overdraft = tx.current_state(wallet, token).1.overdraft;
+    let kept = if tx.can_be_overdrawn(wallet, token) { overdraft } else { Amount::ZERO };
+    let missing = |tx: &Transaction<'_>| {
         let (balance, extra) = tx.current_state(wallet, token);
-        if balance >= wanted {
+        let required = wanted.0.saturating_add(extra.overdraft.0);
+        Amount(required.saturating_sub(balance.0.saturating_add(kept.0)))
+    };
+    for key in tx.committed().holds_of(wallet, token) {
+        let missing = missing(tx);
+        if wanted == Amount::ZERO || missing == Amount::ZERO {
             break;
         }
         tx.charge_work(ROW_SCANNED)?;
         let open = tx.get::<PendingRecord>(key).filter(|it| it.remaining() > Amount::ZERO);
         if let Some(pending) = open.cloned() {
-            // What returns from a hold repays the overdraft first.
-            let missing = (wanted.0 - balance.0).saturating_add(extra.overdraft.0);
-            reduce(tx, pending, Amount(missing))?;
+            reduce(tx, pending, missing)?;
             tx.check_limits()?;
         }
     }
-    Ok(needed.min(tx.current_state(wallet, token).0))
+    Ok(Amount(wanted.0.saturating_sub(missing(tx).0)))
 }
 
 /// Returns up to `missing` of an open hold to its payer. The fee stays on hold while anything is

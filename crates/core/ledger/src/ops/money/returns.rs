@@ -62,7 +62,9 @@ pub(crate) fn recount(
     change: impl FnOnce(Amount) -> Option<Amount>,
 ) -> OperationResult {
     let Some(Item::Payment(payment)) = posting.item else { return Ok(()) };
-    let mut record = recorded_returns(tx, payment);
+    // The posting comes from evidence, so the record that it names is not taken for granted.
+    let record = tx.get::<RefundRecord>(RowKey::refund(payment));
+    let mut record = record.ok_or(ResultCode::BadEvidence)?.clone();
     let left = record.left();
     let is_seizure = posting.kind == PostingKind::Seizure;
     let count = if is_seizure { &mut record.seized } else { &mut record.refunded };

@@ -5,6 +5,8 @@
 //! - A wallet pays or receives only its net position.
 //! - Money goes back to the payer of the payment that it came from, as far as netting permits. One
 //!   payer's money therefore never covers another's shortfall.
+//! - What is not recovered is owed along each payment that passed it on, so every claim belongs to
+//!   a payment.
 
 use super::Payment;
 use crate::ops::money::claim::create_claim;
@@ -18,7 +20,7 @@ use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
 use kanjo_types::{ActionId, Amount, ClaimId, Date, PaymentId, SignedAmount, TokenId, WalletId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The terms under which an action takes money back.
 pub(crate) struct Clawback<'a> {
@@ -45,6 +47,12 @@ struct Debt {
     period: Option<Item>,
 }
 
+/// A debt of the net positions, and the payments that it returns, from its debtor to its creditor.
+struct NetDebt {
+    debt: Debt,
+    series: Vec<Debt>,
+}
+
 impl NetPositions {
     pub(super) fn add(&mut self, payment: &Payment<'_>) -> OperationResult {
         self.shift(payment.payer, payment.payee, payment.amount)
@@ -69,29 +77,63 @@ impl NetPositions {
 
     /// Divides the positions into debts: first between the parties of each payment, and then
     /// between those whom only a series of payments connects.
-    fn into_debts(mut self, payments: &[Payment<'_>]) -> Result<Vec<Debt>, ResultCode> {
+    fn into_debts(mut self, payments: &[Payment<'_>]) -> Result<Vec<NetDebt>, ResultCode> {
         let mut debts = Vec::new();
+        let mut rest = Vec::new();
         for it in payments {
             let (debtor, creditor) = (it.payee, it.payer);
             let amount = it.amount.min(self.owed_by(debtor)).min(self.owed_to(creditor));
             let period = it.posting.item.filter(|item| matches!(item, Item::Period(_)));
             self.shift(debtor, creditor, amount)?;
-            debts.push(Debt { debtor, creditor, amount, payment: Some(it.id), period });
+            let debt = Debt { debtor, creditor, amount, payment: Some(it.id), period };
+            debts.push(NetDebt { debt, series: vec![debt] });
+            rest.push(Debt { amount: Amount(it.amount.0 - amount.0), ..debt });
         }
-        let wallets: Vec<WalletId> = self.0.keys().copied().collect();
-        let mut creditors = wallets.iter().copied().peekable();
-        for debtor in wallets.iter().copied() {
+        for debtor in self.0.keys().copied().collect::<Vec<_>>() {
             while self.owed_by(debtor) > Amount::ZERO {
-                while creditors.next_if(|it| self.owed_to(*it) == Amount::ZERO).is_some() {}
-                let creditor = *guaranteed(creditors.peek(), "the positions sum to zero");
-                let amount = self.owed_by(debtor).min(self.owed_to(creditor));
+                let series = self.series_from(debtor, &rest);
+                let creditor = guaranteed(series.last(), "a debtor is no creditor").creditor;
+                let owed = self.owed_by(debtor).min(self.owed_to(creditor));
+                let amount = series.iter().map(|it| it.amount).fold(owed, Amount::min);
+                let is_step = |it: &&mut Debt| series.iter().any(|step| step.payment == it.payment);
+                rest.iter_mut().filter(is_step).for_each(|it| it.amount.0 -= amount.0);
                 self.shift(debtor, creditor, amount)?;
-                debts.push(Debt { debtor, creditor, amount, payment: None, period: None });
+                let debt = Debt { debtor, creditor, amount, payment: None, period: None };
+                debts.push(NetDebt { debt, series });
             }
         }
-        debts.retain(|it| it.amount > Amount::ZERO);
-        debts.sort_by_key(|it| (it.debtor, it.creditor));
+        debts.retain(|it| it.debt.amount > Amount::ZERO);
+        debts.sort_by_key(|it| (it.debt.debtor, it.debt.creditor));
         Ok(debts)
+    }
+
+    /// Returns a series of `debts`, which sum to these positions, from `debtor` to a creditor.
+    fn series_from(&self, debtor: WalletId, debts: &[Debt]) -> Vec<Debt> {
+        let mut series: Vec<Debt> = Vec::new();
+        let mut seen = BTreeSet::from([debtor]);
+        loop {
+            let end = series.last().map_or(debtor, |it| it.creditor);
+            if self.owed_to(end) > Amount::ZERO {
+                return series;
+            }
+            let mut onward = debts.iter().filter(|it| it.debtor == end && it.amount.0 > 0);
+            match onward.find(|it| seen.insert(it.creditor)) {
+                Some(step) => series.push(*step),
+                None => assert!(series.pop().is_some(), "every debt leads to a creditor"),
+            }
+        }
+    }
+}
+
+/// Adds the claims for `amount` of a series, whose first step `debtor` owes.
+fn add_claims(claims: &mut Vec<Debt>, series: &[Debt], debtor: WalletId, amount: Amount) {
+    for (index, step) in series.iter().enumerate() {
+        let debtor = if index == 0 { debtor } else { step.debtor };
+        match claims.iter_mut().find(|it| (it.payment, it.debtor) == (step.payment, debtor)) {
+            Some(claim) => claim.amount.0 += amount.0,
+            None if amount == Amount::ZERO || debtor == step.creditor => {}
+            None => claims.push(Debt { debtor, amount, ..*step }),
+        }
     }
 }
 
@@ -107,10 +149,10 @@ impl Clawback<'_> {
     ) -> OperationResult {
         let debts = net.into_debts(payments)?;
         let entry = |it: &Debt| (it.debtor, it.creditor, it.payment.is_some(), it.period);
-        let mut claims = 0;
-        for debts in debts.chunk_by(|a, b| entry(a) == entry(b)) {
-            let amount = Amount(debts.iter().map(|it| it.amount.0).sum());
-            let mut total = Debt { amount, ..*guaranteed(debts.first(), "no chunk is empty") };
+        let mut claims = Vec::new();
+        for debts in debts.chunk_by(|a, b| entry(&a.debt) == entry(&b.debt)) {
+            let amount = Amount(debts.iter().map(|it| it.debt.amount.0).sum());
+            let mut total = Debt { amount, ..guaranteed(debts.first(), "no chunk is empty").debt };
             // A home wallet that gets money back, as when a charge is reversed, would pay itself.
             let share = self.home_share(tx, total.debtor, amount)?;
             if let Some((home, missing)) = share.filter(|(home, _)| *home != total.creditor) {
@@ -121,17 +163,17 @@ impl Clawback<'_> {
             if missing > 0 && !may_claim {
                 return Err(ResultCode::FundsMoved);
             }
-            for debt in debts.iter().rev() {
-                let amount = Amount(missing.min(debt.amount.0));
-                if amount > Amount::ZERO {
-                    self.claim(tx, claims, Debt { debtor: total.debtor, amount, ..*debt })?;
-                    claims += 1;
-                    missing -= amount.0;
-                }
+            for NetDebt { debt, series } in debts.iter().rev() {
+                let amount = missing.min(debt.amount.0);
+                add_claims(&mut claims, series, total.debtor, Amount(amount));
+                missing -= amount;
             }
             tx.check_limits()?;
         }
-        Ok(())
+        (0..).zip(claims).try_for_each(|(part, debt)| {
+            self.claim(tx, part, debt)?;
+            tx.check_limits()
+        })
     }
 
     /// Pays as much of a debt as can be taken, and returns that. Between strangers the money passes
@@ -192,8 +234,8 @@ impl Clawback<'_> {
     fn movement(&self, accounts: AccountPair, amount: Amount) -> Movement {
         let posting = Posting::new(PostingKind::Reversal, self.token, accounts, amount);
         let posting = posting.with_item(Item::Action(self.action));
-        let overdraws = accounts.from.wallet().is_some_and(|it| self.overdraw.contains(&it));
-        Movement { overdraws, ..Movement::new(MoveReason::Reversal, posting) }
+        // `make_available` has bounded the amount.
+        Movement { overdraws: true, ..Movement::new(MoveReason::Reversal, posting) }
     }
 
     /// Returns as much of `needed` as can be taken from a wallet, and releases its holds for that.

@@ -69,7 +69,8 @@ impl Payment<'_> {
         }
         let mut record = self.returns(tx);
         sum_of(&mut record).0 += self.amount.0;
-        if record.left() == Amount::ZERO {
+        // A refund or seizure can be reversed in turn, and the interest would then stand twice.
+        if record.reversed == record.paid {
             free_interest_days(tx, self.posting)?;
         }
         put_returns(tx, record, self.posting.from.other_token());
@@ -169,11 +170,12 @@ pub(crate) fn reverse(
     if payments.iter().all(|it| it.amount == Amount::ZERO) {
         return Err(ResultCode::AlreadyReversed);
     }
-    let (interbank, local): (Vec<_>, Vec<_>) =
+    let (interbank, mut local): (Vec<_>, Vec<_>) =
         payments.iter().partition(|it| it.posting.is_interbank());
     let mut net = NetPositions::default();
     local.iter().try_for_each(|it| net.add(it))?;
     follow(tx, &mut net, &local, &mut trail)?;
+    local.extend(&trail);
     payments.append(&mut trail);
     link_to_action(tx, clawback, &mut payments, true)?;
     clawback.collect(tx, net, &local, rule.clawback == ClawbackPolicy::Claim)?;
