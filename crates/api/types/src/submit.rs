@@ -104,12 +104,36 @@ pub fn failure_detail(
     let Some(operation) = operation.filter(|_| result == ResultCode::QuotaExceeded) else {
         return result.message().to_owned();
     };
-    let names: Vec<_> = Resource::used_by(operation).iter().map(|it| it.name()).collect();
+    let names: Vec<_> = quotas_used_by(operation).iter().map(|it| it.name()).collect();
     format!(
         "The operation would exceed a signer's quota {}. Finish or delete something, or ask an \
          operator to raise it; 'kanjo user quota USER' shows the usage.",
         names.join(" or ")
     )
+}
+
+/// Returns the quotas because of which `operation` can fail with `quota_exceeded`.
+fn quotas_used_by(operation: &Operation) -> &'static [Resource] {
+    match operation.creates() {
+        Some(NewItem::User(..)) => &[Resource::Users],
+        Some(NewItem::Wallet(..)) => &[Resource::Wallets],
+        Some(NewItem::Pending | NewItem::PaymentRequest) => {
+            &[Resource::PendingPayments, Resource::StorageBytes]
+        }
+        Some(NewItem::Bundle) => &[Resource::Bundles, Resource::StorageBytes],
+        Some(NewItem::Schedule) => &[Resource::Schedules, Resource::StorageBytes],
+        Some(NewItem::Action) => &[Resource::Proposals, Resource::StorageBytes],
+        Some(NewItem::Order) => &[Resource::PendingPayments],
+        None if matches!(operation, Operation::Zone { .. }) => &[Resource::PendingPayments],
+        // A call can register the address that it pays.
+        None if operation.as_contract().is_some() => &[Resource::Users],
+        None => match operation {
+            Operation::CreateToken(_) => &[Resource::Tokens],
+            Operation::SetAttribute { .. } => &[Resource::Attributes, Resource::StorageBytes],
+            Operation::Define { .. } => &[Resource::Relations, Resource::StorageBytes],
+            _ => &[Resource::StorageBytes],
+        },
+    }
 }
 
 /// Returns the response for the transaction `body`, which had this outcome.

@@ -5,7 +5,6 @@ use crate::id::UserId;
 use crate::money::Reason;
 use crate::outcome::ResultCode;
 use crate::row_key::Links;
-use crate::transaction::{NewItem, Operation};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +45,7 @@ pub enum Resource {
     Proposals,
     /// Tables and views that the user created and that are not dropped.
     Relations,
-    /// Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
+    /// Estimated memory, in bytes, of the user's open items, attributes and table rows.
     StorageBytes,
     /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
     /// falls by the limit in every hour. The limit also sizes the budget for successful ones.
@@ -86,31 +85,6 @@ impl Resource {
             Self::LogBytes => "log_bytes",
         }
     }
-
-    /// Returns the quotas because of which `operation` can fail with `quota_exceeded`.
-    #[must_use]
-    pub fn used_by(operation: &Operation) -> &'static [Self] {
-        match operation.creates() {
-            Some(NewItem::User(..)) => &[Self::Users],
-            Some(NewItem::Wallet(..)) => &[Self::Wallets],
-            Some(NewItem::Pending | NewItem::PaymentRequest) => {
-                &[Self::PendingPayments, Self::StorageBytes]
-            }
-            Some(NewItem::Bundle) => &[Self::Bundles, Self::StorageBytes],
-            Some(NewItem::Schedule) => &[Self::Schedules, Self::StorageBytes],
-            Some(NewItem::Action) => &[Self::Proposals, Self::StorageBytes],
-            Some(NewItem::Order) => &[Self::PendingPayments],
-            None if matches!(operation, Operation::Zone { .. }) => &[Self::PendingPayments],
-            // A call can register the address that it pays.
-            None if operation.as_contract().is_some() => &[Self::Users],
-            None => match operation {
-                Operation::CreateToken(_) => &[Self::Tokens],
-                Operation::SetAttribute { .. } => &[Self::Attributes, Self::StorageBytes],
-                Operation::Define { .. } => &[Self::Relations, Self::StorageBytes],
-                _ => &[Self::StorageBytes],
-            },
-        }
-    }
 }
 
 /// One amount for each [`Resource`]: either limits or usage.
@@ -137,7 +111,7 @@ pub struct Quotas {
     pub proposals: u64,
     /// Tables and views that the user created and that are not dropped.
     pub relations: u64,
-    /// Estimated memory, in bytes, of the user's open items, labels, attributes and table rows.
+    /// Estimated memory, in bytes, of the user's open items, attributes and table rows.
     pub storage_bytes: u64,
     /// Bytes that the user's failed and other chargeable transactions have added to the log. Usage
     /// falls by the limit in every hour.

@@ -20,9 +20,6 @@ use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Amount, Date, Operation, Record, ResultCode, WalletId};
 use std::collections::HashMap;
 
-/// An upper estimate of the storage that a customer's label is charged.
-const LABEL_BYTES: u64 = 900;
-
 /// What is still to be written of an account.
 #[derive(Clone, Copy, Default)]
 struct Pending {
@@ -363,7 +360,7 @@ impl Checker<'_> {
         }
     }
 
-    /// Checks that the sponsor may register the customers, and has the quotas for them.
+    /// Checks that the sponsor may register the customers, and has the quota for them.
     fn check_sponsor(&mut self) -> CliResult {
         let Plan { client, sponsor, targets, .. } = &*self.plan;
         let Some(mut quotas) = client.user(*sponsor)?.quotas else { return Ok(()) };
@@ -375,17 +372,12 @@ impl Checker<'_> {
             *quotas.limits.get_mut(Resource::Users) = 0;
         }
         let users = targets.iter().filter(|it| it.presence == Presence::New).count() as u64;
-        let bytes = users * LABEL_BYTES;
-        for (resource, needed) in [(Resource::Users, users), (Resource::StorageBytes, bytes)] {
-            let total = quotas.used.get(resource).saturating_add(needed);
-            if needed > 0 && total > quotas.limits.get(resource) {
-                let (user, name) = (self.session.user_label(self.plan.sponsor), resource.name());
-                let command = format!("kanjo user quota {user} --set {name}={total}");
-                self.problems.add(
-                    None,
-                    format!("the quota {name} is too low; an operator raises it: {command}"),
-                );
-            }
+        let total = quotas.used.users.saturating_add(users);
+        if users > 0 && total > quotas.limits.users {
+            let user = self.session.user_label(self.plan.sponsor);
+            let command = format!("kanjo user quota {user} --set users={total}");
+            let problem = format!("the quota users is too low; an operator raises it: {command}");
+            self.problems.add(None, problem);
         }
         Ok(())
     }

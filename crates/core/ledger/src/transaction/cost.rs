@@ -1,7 +1,7 @@
 //! What a record costs beyond its work: its weight, and its share of users' quotas.
 //!
 //! A row holds quota only while it is open or live, so that its holder can always get the quota
-//! back. A row that nobody can remove, such as an external id or a refund, holds none: it is
+//! back. A row that nobody can remove, such as a label or a refund, holds none: it is
 //! growth, whose rate the [growth budget](crate::growth_charge) bounds.
 //!
 //! The one match here is exhaustive, so a new table must state its cost.
@@ -147,12 +147,7 @@ impl Cost {
                 ];
                 Self { holdings, ..by_size }
             }
-            // The first byte is the variant of the record.
-            Record::Label(it) => {
-                let holdings = [Some(storage(it.namespace, bytes - 1)), None];
-                Self { holdings, ..by_size }
-            }
-            Record::Close(_) => by_size,
+            Record::Label(_) | Record::Close(_) => by_size,
             Record::EvmCode(it) => Self { weight: 1 + it.code.len() / 128, ..plain },
             Record::EvmReceipt(_)
             | Record::ZoneReceipt(_)
