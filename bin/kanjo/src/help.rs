@@ -22,7 +22,10 @@ const TOPICS: &[(&str, &[&str])] = &[
             "terms",
         ],
     ),
-    ("Accounting", &["balance", "payment", "statement", "trial-balance", "books", "import"]),
+    (
+        "Accounting",
+        &["balance", "payment", "statement", "trial-balance", "book", "books", "import"],
+    ),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
     ("Zones", &["zone", "relay", "bank", "interbank"]),

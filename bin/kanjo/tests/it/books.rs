@@ -70,7 +70,7 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_wallet_that_must_n
         "split alice 4000 --token EUR --to bob=remainder --value-date 2024-02-20 --external-id s",
     );
     fixture.run_ok("token issue EUR cleo 1000000");
-    fixture.run_ok("freeze alice --token EUR --reason FRAUD --direction incoming");
+    fixture.run_ok("freeze alice --token EUR --reason FRAUD --incoming");
     let pay = |period: &str| {
         format!(
             "interest pay alice bob cleo --token EUR --from operator --rate 2% --day-count act/act --rounding half-up {period}"
@@ -118,6 +118,19 @@ fn interest_at_a_wrong_rate_is_reversed_in_its_month_and_paid_again() {
     // 100,198.63 for 31 days: neither the wrong interest nor its reversal bears any.
     assert_eq!(statuses(&fixture.json(&pay("--month 2024-03 --rate 2.5%"))), ["paid 21275"]);
     assert_eq!(fixture.json(VERIFY)["interest_payments"], 3);
+}
+
+#[test]
+fn payments_of_two_dates_are_not_reversed_for_one_of_them_unasked() {
+    let fixture = with_books(&["alice", "bob"], "--reversible 7d");
+    fixture.run_ok("token issue EUR operator 50 --value-date 2024-01-01");
+    let [first, second] = ["2024-01-31", "2024-02-29"].map(|date| {
+        let paid = fixture.json(&format!("pay operator bob 1 --token EUR --value-date {date}"));
+        id(&paid, "id").to_owned()
+    });
+    let reverse = format!("reverse {first} {second} --token EUR --reason MISTAKE");
+    fixture.usage(&reverse);
+    fixture.run_ok(&format!("{reverse} --value-date 2024-02-29"));
 }
 
 #[test]
@@ -392,4 +405,29 @@ fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_
     fixture.run_ok("interbank confirm SJPY NJPY --total 40 --api-key-file south.key");
     let net = "interbank net NJPY --api-key-file north.key";
     assert_prints(&fixture, net, &["Neither bank owes the other."]);
+}
+
+#[test]
+fn a_reversal_overdraws_a_loan_only_if_the_officers_want_that() {
+    let fixture = with_books(&["alice", "bob"], "--reversible 7d --clawback claim");
+    fixture.run_ok("token issue EUR alice 20");
+    let paid = [(); 2].map(|()| fixture.json("pay alice bob 10 --token EUR"));
+    fixture.run_ok("pay bob operator 20 --token EUR");
+    fixture.run_ok("books classify bob --category assets:loans --token EUR");
+    let claims = |paid: &Value, options: &str| {
+        let line = format!("reverse {} --token EUR --reason MISTAKE {options}", id(paid, "id"));
+        fixture.json(&line)["claims"].as_array().unwrap().len()
+    };
+    assert_eq!(claims(&paid[0], "--no-overdraw"), 1);
+    assert_eq!(claims(&paid[1], ""), 0);
+    assert_prints(&fixture, "wallet show bob", &["overdrawn by 10.00 EUR"]);
+}
+
+#[test]
+fn a_draft_of_a_role_does_not_undo_a_later_change() {
+    let fixture = with_books(&["alice", "bob"], "");
+    fixture.run_ok("token role set EUR freezer=alice:1 --reason STAFF --draft role.json");
+    fixture.run_ok("token role set EUR freezer=bob:1 --reason STAFF");
+    fixture.run_ok("tx sign role.json");
+    fixture.refused("tx submit role.json", "row_changed");
 }

@@ -168,7 +168,7 @@ fn a_further_import_cannot_precede_a_category_or_an_opening_balance() {
     fixture.run_ok(classify);
     let problems = |rest: &str| failing(&fixture, &import(rest))["problems"].to_string();
     let found = problems("--entries e.csv --name more --dry-run");
-    assert!(found.contains("on 2024-02-01 includes it"), "{found}");
+    assert!(found.contains("through 2024-01-31; leave those days out"), "{found}");
     assert!(found.contains("--since 2024-01-05"), "{found}");
 
     fixture.run_ok(&format!("{classify} --since 2024-01-05"));

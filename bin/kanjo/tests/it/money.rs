@@ -379,7 +379,13 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     assert!(fixture.run_ok(&lift).contains("still frozen"));
     fixture.refused("pay cleo bob 1 --token EUR", "source_frozen");
     fixture.refused(&format!("action reject {action} --as bob"), "action_closed");
-    fixture.run_ok("unfreeze cleo --token EUR --as alice --as bob");
+    // Whoever means a freeze that has expired must not lift the other.
+    fixture.run_ok("freeze cleo --token EUR --reason LOST_CARD --until 5s --as alice --as bob");
+    let lift = "unfreeze cleo --token EUR --as alice --as bob";
+    let is_listed = || fixture.run_ok("freeze list EUR").contains("LOST_CARD");
+    kanjo_harness::wait_for(Duration::from_secs(60), "the freeze to expire", || !is_listed());
+    fixture.refused(lift, "ambiguous_freeze");
+    fixture.run_ok(&format!("{lift} --freeze {action}"));
     fixture.refused("freeze cleo --token VSM --reason FRAUD", "policy_forbids");
 
     let user = "freeze bob --user --token EUR --reason FRAUD --outgoing --until 30d";

@@ -186,7 +186,7 @@ pub fn order(
     let evidence = if approvers.missing(&signers) == 0 { evidence } else { Vec::new() };
     let expires_in = millis(args.expires_in);
     let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
-    let condition = unchanged_terms(session, &order.action, &args.sign);
+    let condition = unchanged_row(session, &order.action, &args.sign);
     let operation = Operation::Action { request: Box::new(order), evidence };
     let operations = std::iter::once(operation).chain(condition).collect();
     let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
@@ -194,12 +194,18 @@ pub fn order(
     fetch_outcome(session, sent, id)
 }
 
-/// Returns the condition that keeps a draft of new terms from overwriting a change made before it
-/// is submitted. The ledger does the same for a proposal.
-fn unchanged_terms(session: &Session, action: &AdminAction, sign: &SignArgs) -> Option<Operation> {
-    let AdminAction::SetTerms { token, wallet, .. } = *action else { return None };
-    let (key, height) = (RowKey::wallet_state(wallet, token), session.status.height);
-    let condition = Condition::Unchanged { table: Table::Terms, from: key, to: key, height };
+/// Returns the condition that keeps a draft of new terms or holders from overwriting a change made
+/// before it is submitted. The ledger does the same for a proposal.
+fn unchanged_row(session: &Session, action: &AdminAction, sign: &SignArgs) -> Option<Operation> {
+    let (table, key) = if let AdminAction::SetTerms { token, wallet, .. } = *action {
+        (Table::Terms, RowKey::wallet_state(wallet, token))
+    } else if let AdminAction::SetRole { grant, .. } = action {
+        (Table::Authorities, RowKey::authority(action.scope(), grant.role))
+    } else {
+        return None;
+    };
+    let height = session.status.height;
+    let condition = Condition::Unchanged { table, from: key, to: key, height };
     sign.draft.is_some().then_some(Operation::Require { condition })
 }
 

@@ -272,7 +272,11 @@ fn hint_for_policy_code(code: &str) -> Option<&'static str> {
         }
         "second_signer_needed" => "have both sign: repeat --as, or use --draft",
         "quota_exceeded" => "an operator can raise it: kanjo user quota USER --set QUOTA=LIMIT",
-        "log_budget_exceeded" | "growth_budget_exceeded" | "evidence_too_large" => {
+        "growth_budget_exceeded" => {
+            "an operator can raise the budget: kanjo user quota USER --set log_bytes=BYTES. \
+             Replacing a stolen key needs none: kanjo user rotate-keys USER --compromised"
+        }
+        "log_budget_exceeded" | "evidence_too_large" => {
             "an operator can raise the budget: kanjo user quota USER --set log_bytes=BYTES"
         }
         "upgrade_in_progress" => {

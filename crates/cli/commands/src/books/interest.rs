@@ -639,9 +639,10 @@ impl<'a> Run<'a> {
 fn concerns_wallet(result: ResultCode, side: Side) -> bool {
     match result {
         ResultCode::TargetFrozen => side == Side::Credit,
-        ResultCode::SourceFrozen | ResultCode::InsufficientFunds | ResultCode::ClaimOpen => {
-            side == Side::Debit
-        }
+        ResultCode::SourceFrozen
+        | ResultCode::InsufficientFunds
+        | ResultCode::ClaimOpen
+        | ResultCode::SupplyCap => side == Side::Debit,
         ResultCode::TokenFrozen
         | ResultCode::BooksChanged
         | ResultCode::PeriodClosed
@@ -649,7 +650,6 @@ fn concerns_wallet(result: ResultCode, side: Side) -> bool {
         | ResultCode::DateTooEarly
         | ResultCode::PeriodNotOver
         | ResultCode::ApprovalNeeded
-        | ResultCode::SupplyCap
         | ResultCode::QuotaExceeded => false,
         _ => true,
     }

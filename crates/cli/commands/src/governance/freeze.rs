@@ -84,7 +84,7 @@ pub struct UnfreezeArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// The action that imposed the freeze. Required if the target has several.
+    /// The action that imposed the freeze. Required if the target has several, even expired ones.
     #[arg(long, value_name = "ACTION")]
     freeze: Option<ActionId>,
     #[command(flatten)]
@@ -145,26 +145,35 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
     outcome.print(ctx, &session, &done)
 }
 
-/// Returns the proven freezes that are in force on a target.
-fn in_force(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Vec<Freeze>> {
+/// Returns the proven freezes on a target that have not been lifted. Some may have expired.
+fn not_lifted(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Vec<Freeze>> {
     match session.proven.record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
-        Some(Record::Freeze(record)) => Ok(record.at(now_ms()).collect()),
+        Some(Record::Freeze(record)) => Ok(record.freezes),
         Some(_) => Err(listing::unexpected_record()),
         None => Ok(Vec::new()),
     }
 }
 
-/// Returns the freeze to lift if there is only one.
+fn is_in_force(freeze: &Freeze) -> bool {
+    freeze.until_ms.is_none_or(|until| until >= now_ms())
+}
+
+/// Returns the freeze to lift if there is only one. An expired one counts, because an officer who
+/// means that one must not lift another instead.
 fn only_freeze(session: &Session, freezes: &[Freeze]) -> CliResult<ActionId> {
     match freezes {
-        [] => Err(CliError::new("not_frozen", "the target has no freeze in this token")
-            .hint("list the freezes: kanjo freeze list SYMBOL")),
+        _ if !freezes.iter().any(is_in_force) => {
+            Err(CliError::new("not_frozen", "the target has no freeze in this token")
+                .hint("list the freezes: kanjo freeze list SYMBOL"))
+        }
         [freeze] => Ok(freeze.action),
         _ => {
             let mut lines = vec!["the target has several freezes:".to_owned()];
-            for Freeze { action, direction, .. } in freezes {
+            for freeze @ Freeze { action, direction, .. } in freezes {
                 let reason = reason_text(&fetch_action(session, *action)?.reason);
-                lines.push(format!("{action}  {} payments ({reason})", direction_text(*direction)));
+                let direction = direction_text(*direction);
+                let state = if is_in_force(freeze) { "" } else { ", expired" };
+                lines.push(format!("{action}  {direction} payments ({reason}){state}"));
             }
             Err(CliError::new("ambiguous_freeze", lines.join("\n  "))
                 .hint("name the one to lift with --freeze ACTION"))
@@ -178,7 +187,7 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     let token = session.token(&args.token)?;
     let target = args.target.resolve(&session)?;
     let action = |freeze| AdminAction::Unfreeze { token: token.id, target, freeze };
-    let freezes = in_force(&session, token.id, target)?;
+    let freezes = not_lifted(&session, token.id, target)?;
     // A repeat must name the freeze that it has lifted, and not one that is left.
     let earlier = earlier_action(ctx, &session, &action(ActionId::default()), &args.order)?;
     let freeze = match (args.freeze, earlier) {
@@ -186,7 +195,8 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
         (None, _) => only_freeze(&session, &freezes)?,
     };
     let outcome = order(ctx, &session, action(freeze), Vec::new(), &args.order, Some("CLEARED"))?;
-    let others: Vec<_> = freezes.iter().map(|it| it.action).filter(|it| *it != freeze).collect();
+    let in_force = freezes.iter().filter(|it| is_in_force(it)).map(|it| it.action);
+    let others: Vec<_> = in_force.filter(|it| *it != freeze).collect();
     if ctx.json {
         let extra = json!({ "target": target, "freeze": freeze, "other_freezes": others });
         return ctx.output(&outcome.json(extra), || {});

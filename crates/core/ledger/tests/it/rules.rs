@@ -154,7 +154,7 @@ fn random_histories_keep_all_invariants() {
     let config = Config {
         cases: u32::try_from(cases).unwrap(),
         failure_persistence: None,
-        rng_seed: RngSeed::Fixed(number("KANJO_SEED", 20_261_121)),
+        rng_seed: RngSeed::Fixed(number("KANJO_SEED", 20_261_122)),
         max_shrink_iters: 2_000,
         ..Config::default()
     };

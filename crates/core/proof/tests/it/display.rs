@@ -32,7 +32,7 @@ fn line(record: Record) -> String {
 /// Abbreviates each id and hash in the line to its first two characters.
 fn without_ids(line: &str) -> String {
     let short = |word: &str| {
-        let end = word.find([':', ',', ')']).unwrap_or(word.len());
+        let end = word.find([':', ';', ',', ')']).unwrap_or(word.len());
         let (id, rest) = word.split_at(end);
         let is_id = id.len() > 20 && (id.starts_with("kj") || id.len() >= 64);
         if is_id { format!("{}…{rest}", &id[..2]) } else { word.to_owned() }

@@ -62,10 +62,13 @@ pub struct ReverseArgs {
     /// the payments' own value date, if they have one in an open period.
     #[arg(long, value_name = "DATE", value_parser = parse_value_date)]
     value_date: Option<ValueDate>,
-    /// A wallet whose shortfall becomes an overdraft; the issuer approves too. Can be repeated. A
-    /// wallet in a debit category, such as a loan, is always one.
+    /// A wallet whose shortfall becomes an overdraft; the issuer approves too. Can be repeated.
+    /// Default: those in a debit category, such as a loan.
     #[arg(long, value_name = "WALLET")]
     overdraw: Vec<String>,
+    /// Overdraw no wallet, whatever its category.
+    #[arg(long, conflicts_with = "overdraw")]
+    no_overdraw: bool,
     #[command(flatten)]
     order: ProposalArgs,
 }
@@ -182,13 +185,13 @@ impl Reversal<'_> {
         })
     }
 
-    /// Returns the date that was asked for, or else the latest value date of the payments if each
-    /// has one and its period is open.
+    /// Returns the date that was asked for, or else the payments' value date if each has one and
+    /// its period is open.
     fn value_date(&self, plan: &Plan<'_>) -> CliResult<Option<Date>> {
         let steps = plan.payments.iter().chain(&plan.trail);
         let dates = steps.map(|it| it.posting.value_date.filter(|_| !it.posting.is_interbank()));
-        let latest = dates.collect::<Option<BTreeSet<_>>>().and_then(|mut it| it.pop_last());
-        let date = match (self.args.value_date, latest) {
+        let mut dates = dates.collect::<Option<BTreeSet<_>>>().unwrap_or_default();
+        let date = match (self.args.value_date, dates.pop_last()) {
             (Some(ValueDate::On(date)), _) => return Ok(Some(date)),
             (Some(ValueDate::Today), _) | (None, None) => return Ok(None),
             (None, Some(date)) => date,
@@ -198,19 +201,31 @@ impl Reversal<'_> {
             note(&format!("the books are closed for {date}, so this counts for today"));
             return Ok(None);
         }
-        Ok(Some(date))
+        match dates.pop_last() {
+            Some(earlier) => Err(CliError::usage(format!(
+                "the payments count for {earlier} and {date}, but a reversal has one date"
+            ))
+            .hint("reverse them one by one, the latest first, or choose a --value-date")),
+            None => Ok(Some(date)),
+        }
     }
 
-    /// Returns the wallets that were named, and those that pay back and are in a debit category.
+    /// Returns the named wallets, or else those that pay back and are in a debit category.
     fn overdrawn(&self, plan: &Plan<'_>) -> CliResult<Vec<WalletId>> {
         let Self { session, args, token, .. } = self;
         let named = args.overdraw.iter().map(|name| session.book.wallet(name));
         let mut wallets = named.collect::<CliResult<BTreeSet<_>>>()?;
+        let is_default = token.policy.credit && wallets.is_empty() && !args.no_overdraw;
         let side = |it: &Step<'_>| if args.reinstate { it.posting.from } else { it.posting.to };
         let paying = plan.payments.iter().chain(&plan.trail).filter_map(|it| side(it).wallet());
-        for wallet in paying.filter(|_| token.policy.credit).collect::<BTreeSet<_>>() {
+        for wallet in paying.filter(|_| is_default).collect::<BTreeSet<_>>() {
             let balances = session.client.wallet_page(wallet, token.id)?.balances;
             if balances.iter().any(|it| it.token == token.id && is_debit_normal(it)) {
+                note(&format!(
+                    "{} is in a debit category, so the issuer lends what it lacks; to prevent \
+                     that, pass --no-overdraw",
+                    session.wallet_label(wallet)
+                ));
                 wallets.insert(wallet);
             }
         }
@@ -347,6 +362,7 @@ pub(crate) fn reverse_order(
         reinstate: false,
         value_date: None,
         overdraw: Vec::new(),
+        no_overdraw: false,
         order,
     };
     let amount = amount.map(|text| parse_amount(text, token.decimals)).transpose()?;
