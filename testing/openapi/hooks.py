@@ -21,6 +21,8 @@ RULES = [
     ("search_feed|list_feed_blocks", "terms|from|heights"),
     # Time zones are named by the IANA database.
     (".*_statement", "time_zone"),
+    # Only a token with books has value dates, and their days are those of its time zone.
+    (".*_statement", "by"),
     # A date is in the years 1900 to 9998, and not in the future. Only a token without books takes a zone.
     ("get_trial_balance", "date|time_zone"),
     # A period has at most 3,660 days, a rate 32 bits, and either wallets or a category are named.

@@ -126,7 +126,7 @@ fn payments_of_two_dates_are_not_reversed_for_one_of_them_unasked() {
     fixture.run_ok("token issue EUR operator 50 --value-date 2024-01-01");
     let [first, second] = ["2024-01-31", "2024-02-29"].map(|date| {
         let paid = fixture.json(&format!("pay operator bob 1 --token EUR --value-date {date}"));
-        id(&paid, "id").to_owned()
+        id(&paid["sent"], "id").to_owned()
     });
     let reverse = format!("reverse {first} {second} --token EUR --reason MISTAKE");
     fixture.usage(&reverse);
@@ -415,7 +415,8 @@ fn a_reversal_overdraws_a_loan_only_if_the_officers_want_that() {
     fixture.run_ok("pay bob operator 20 --token EUR");
     fixture.run_ok("books classify bob --category assets:loans --token EUR");
     let claims = |paid: &Value, options: &str| {
-        let line = format!("reverse {} --token EUR --reason MISTAKE {options}", id(paid, "id"));
+        let paid = id(&paid["sent"], "id");
+        let line = format!("reverse {paid} --token EUR --reason MISTAKE {options}");
         fixture.json(&line)["claims"].as_array().unwrap().len()
     };
     assert_eq!(claims(&paid[0], "--no-overdraw"), 1);
@@ -428,6 +429,6 @@ fn a_draft_of_a_role_does_not_undo_a_later_change() {
     let fixture = with_books(&["alice", "bob"], "");
     fixture.run_ok("token role set EUR freezer=alice:1 --reason STAFF --draft role.json");
     fixture.run_ok("token role set EUR freezer=bob:1 --reason STAFF");
-    fixture.run_ok("tx sign role.json");
+    fixture.run_ok("tx sign role.json --key operator");
     fixture.refused("tx submit role.json", "row_changed");
 }

@@ -397,7 +397,7 @@ fn vectors_cover_every_operation_record_and_table() {
     assert_eq!(changes.len(), 7);
     let actions = vectors.iter().filter(|vector| vector.name.starts_with("action: "));
     let actions: BTreeSet<&str> = actions.map(|vector| &vector.bytes[2..4]).collect();
-    assert_eq!(actions.len(), 13);
+    assert_eq!(actions.len(), 15);
     let tables = vectors.iter().filter_map(|vector| vector.derived.get("table"));
     assert_eq!(tables.collect::<BTreeSet<_>>().len(), kanjo_types::Table::ALL.len());
 }

@@ -124,10 +124,8 @@ fn objects(value: &Value, path: &str, found: &mut Vec<String>) {
 /// Returns whether `path` is in ledger data embedded in a reversal proof. Like all records, that
 /// data tolerates unknown fields.
 fn is_embedded_record(path: &str) -> bool {
-    ["/header", "/record", "/receipt", "/rows/", "/before/", "/postings/"]
-        .iter()
-        .any(|part| path.contains(part))
-        && path.contains("/evidence/")
+    let is_record = |part| ["header", "record", "receipt", "state", "postings"].contains(&part);
+    path.split('/').any(is_record) && path.contains("/evidence/")
 }
 
 #[test]

@@ -306,7 +306,7 @@ fn fixtures() -> Vec<Fixture> {
 
 /// Digest of the bytes of all blocks in `spec/vectors/blocks.json`. It changes only with the
 /// format.
-const PINNED: &str = "2957d07b5dfa1746a3324ac7d9e3018974a24dc73a5aafcff682524d0aeeafd7";
+const PINNED: &str = "b629ba860c5361496af15d979ddb6c19795824aac0f46ec61057f16e265df824";
 
 #[test]
 #[ignore = "writes spec/vectors/blocks.json"]

@@ -251,11 +251,10 @@ fn the_rows_of_a_table_need_select_on_every_route() {
     let reader = bank.key("reader", &[Scope::ReadAll], 2);
     assert_eq!(counts(Some(&reader)), (0, 0));
     assert_eq!(counts(Some(&bank.key("payee", &[Scope::ReadOwn], 1))), (0, 0));
-    assert_eq!(counts(Some(&bank.key("owner", &[Scope::ReadAll], 0))), (paths.len(), 0));
-    assert_eq!(
-        counts(Some(&bank.key("replica", &[Scope::Replicate], 2))),
-        (paths.len(), raw.len())
-    );
+    // The evidence for a reversal has only wallet states.
+    let with_rows = paths.len() - 1;
+    assert_eq!(counts(Some(&bank.key("owner", &[Scope::ReadAll], 0))), (with_rows, 0));
+    assert_eq!(counts(Some(&bank.key("replica", &[Scope::Replicate], 2))), (with_rows, raw.len()));
     for (to, expected) in [(Some(2), paths.len()), (Some(3), 0), (None, paths.len())] {
         bank.grant(to.map(|user: usize| bank.ledger.users[user]));
         assert_eq!(counts(Some(&reader)), (expected, 0), "granted to {to:?}");

@@ -283,12 +283,13 @@ fn booking(world: &mut World) -> Movement {
 fn interest_on_debt(world: &mut World) -> Movement {
     let token =
         world.create_token(Financial, "LENT", Policy { credit: true, ..world.charter.clone() });
-    world.govern(Financial, vec![open_books(token)]);
     for [payer, payee] in [["ann", "bob"], ["bob", "ann"]] {
         world.zones.ok(Financial, &[GOVERNOR, payer], book(world, token, payer, payee, 10 * FUNDS));
         // Otherwise the wallet could not be closed.
         world.zones.ok(Financial, &[GOVERNOR, payer], book(world, YEN, payer, RELAYER, FUNDS));
     }
+    // Without books the ledger has no time zone, so the debt also counts for yesterday.
+    world.govern(Financial, vec![open_books(token)]);
     let (from, to) = wallets(world);
     let charge = interest(&world.zones.fz, token, (from, Debit), to, AMOUNT);
     Movement { token, ..signed(world, GOVERNOR, charge) }

@@ -434,7 +434,11 @@ fn a_restricted_member_settles_nothing_and_does_not_stop_the_others() {
         let settlement = fixture.prove();
         let before = fixture.account("ann");
         restrict(&mut fixture.bench);
+        let concealed =
+            [ResultCode::SourceFrozen, ResultCode::TargetFrozen, ResultCode::NotApproved];
         for name in BANKS {
+            let is_concealed = name != "ann" && concealed.contains(&code);
+            let code = if is_concealed { ResultCode::WalletUnavailable } else { code };
             assert_eq!(fixture.result(name, fixture.settle(name, &settlement)), code, "{name}");
         }
         assert_eq!(fixture.post("ann", RECHECK_MESSAGE), code);

@@ -160,7 +160,8 @@ fn several_issuers_agree_to_issue_and_redeem() {
     let approve = |action| vec![Operation::ApproveAction { action, evidence: vec![] }];
     let redeem = AdminAction::Redeem { token, from: to, amount: Amount(4) };
     let proposed = action_of(&bench.order(&["bob"], redeem)).id;
-    assert_eq!(code(&bench.run(&["cid"], approve(proposed))), ResultCode::NotWalletOwner);
+    let without_owner = action_of(&bench.run(&["cid"], approve(proposed)));
+    assert_eq!((without_owner.status, bench.balance("dee")), (ActionStatus::Proposed, 10));
     assert_eq!(code(&bench.run(&["dee"], approve(proposed))), ResultCode::Ok);
     assert_eq!(bench.balance("dee"), 6);
     let late = action_of(&bench.order(&["bob"], issue.clone()));
