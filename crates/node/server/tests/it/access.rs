@@ -255,7 +255,7 @@ fn the_rows_of_a_table_need_select_on_every_route() {
     let with_rows = paths.len() - 1;
     assert_eq!(counts(Some(&bank.key("owner", &[Scope::ReadAll], 0))), (with_rows, 0));
     assert_eq!(counts(Some(&bank.key("replica", &[Scope::Replicate], 2))), (with_rows, raw.len()));
-    for (to, expected) in [(Some(2), paths.len()), (Some(3), 0), (None, paths.len())] {
+    for (to, expected) in [(Some(2), with_rows), (Some(3), 0), (None, with_rows)] {
         bank.grant(to.map(|user: usize| bank.ledger.users[user]));
         assert_eq!(counts(Some(&reader)), (expected, 0), "granted to {to:?}");
     }
