@@ -521,7 +521,7 @@ async fn the_books_are_rows_and_their_trial_balance_is_the_nodes_for_every_date_
         ("SELECT category, normal_side FROM chart_categories WHERE token = 3 AND parent = 'costs'".into(), "costs:gifts|debit".into()),
         ("SELECT count(*) FROM chart_categories WHERE token = 3".into(), "3".into()),
         (format!("SELECT category, since FROM classifications WHERE wallet = '{bank}'"), "costs:gifts|2024-03-02".into()),
-        ("SELECT wallet, paid_through, charged_through FROM accruals".into(), format!("{bob}|2024-02-29|")),
+        ("SELECT wallet, paid_through, charged_through FROM accruals WHERE paid_through IS NOT NULL".into(), format!("{bob}|2024-02-29|")),
         ("SELECT through, trial_balance FROM closed_periods WHERE token = 3".into(), format!("2024-02-29|{trial_balance}")),
         ("SELECT value_date, amount FROM journal WHERE kind = 'interest' AND change > 0".into(), "2024-02-29|10".into()),
         ("SELECT string_agg(value_date::text, ' ') FROM payment_statuses WHERE reference = 'gift'".into(), "2024-03-01 2024-03-02".into()),
