@@ -421,7 +421,7 @@ fn a_reversal_overdraws_a_loan_only_if_the_officers_want_that() {
     };
     assert_eq!(claims(&paid[0], "--no-overdraw"), 1);
     assert_eq!(claims(&paid[1], ""), 0);
-    assert_prints(&fixture, "wallet show bob", &["overdrawn by 10.00 EUR"]);
+    assert_prints(&fixture, "wallet show bob", &["EUR 10.00 debit"]);
 }
 
 #[test]
