@@ -342,12 +342,13 @@ fn close(ctx: &Context, session: &Session, args: &CloseArgs) -> CliResult {
     if let Some(expected) = args.digest.filter(|it| *it != digest) {
         return Err(wrong_digest(through, expected, digest));
     }
+    let lines = closing_balances(&trial.lines).unwrap_or_default().lines();
     let at = |height| AdminAction::ClosePeriod {
         token: token.id,
         through,
         height,
         trial_balance: digest,
-        lines: closing_balances(&trial.lines).unwrap_or_default().lines(),
+        lines: lines.clone(),
     };
     // A retry must repeat the height of the first attempt.
     let action = match earlier_action(ctx, session, &at(trial.height), &args.order)? {

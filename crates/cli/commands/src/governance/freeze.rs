@@ -145,34 +145,39 @@ fn start(ctx: &Context, args: &NewFreeze) -> CliResult {
     outcome.print(ctx, &session, &done)
 }
 
-/// Returns the proven freezes on a target that have not been lifted. Some may have expired.
-fn not_lifted(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Vec<Freeze>> {
-    match session.proven.record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
-        Some(Record::Freeze(record)) => Ok(record.freezes),
-        Some(_) => Err(listing::unexpected_record()),
-        None => Ok(Vec::new()),
-    }
+/// The proven freezes on a target.
+#[derive(Default)]
+struct Freezes {
+    in_force: Vec<Freeze>,
+    /// Those in force, and those that have expired since the row was written.
+    not_lifted: Vec<Freeze>,
 }
 
-fn is_in_force(freeze: &Freeze) -> bool {
-    freeze.until_ms.is_none_or(|until| until >= now_ms())
+fn freezes_of(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Freezes> {
+    match session.proven.record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
+        Some(Record::Freeze(record)) => {
+            Ok(Freezes { in_force: record.at(now_ms()).collect(), not_lifted: record.freezes })
+        }
+        Some(_) => Err(listing::unexpected_record()),
+        None => Ok(Freezes::default()),
+    }
 }
 
 /// Returns the freeze to lift if there is only one. An expired one counts, because an officer who
 /// means that one must not lift another instead.
-fn only_freeze(session: &Session, freezes: &[Freeze]) -> CliResult<ActionId> {
-    match freezes {
-        _ if !freezes.iter().any(is_in_force) => {
+fn only_freeze(session: &Session, freezes: &Freezes) -> CliResult<ActionId> {
+    match freezes.not_lifted.as_slice() {
+        _ if freezes.in_force.is_empty() => {
             Err(CliError::new("not_frozen", "the target has no freeze in this token")
                 .hint("list the freezes: kanjo freeze list SYMBOL"))
         }
         [freeze] => Ok(freeze.action),
         _ => {
             let mut lines = vec!["the target has several freezes:".to_owned()];
-            for freeze @ Freeze { action, direction, .. } in freezes {
+            for freeze @ Freeze { action, direction, .. } in &freezes.not_lifted {
                 let reason = reason_text(&fetch_action(session, *action)?.reason);
                 let direction = direction_text(*direction);
-                let state = if is_in_force(freeze) { "" } else { ", expired" };
+                let state = if freezes.in_force.contains(freeze) { "" } else { ", expired" };
                 lines.push(format!("{action}  {direction} payments ({reason}){state}"));
             }
             Err(CliError::new("ambiguous_freeze", lines.join("\n  "))
@@ -187,7 +192,7 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
     let token = session.token(&args.token)?;
     let target = args.target.resolve(&session)?;
     let action = |freeze| AdminAction::Unfreeze { token: token.id, target, freeze };
-    let freezes = not_lifted(&session, token.id, target)?;
+    let freezes = freezes_of(&session, token.id, target)?;
     // A repeat must name the freeze that it has lifted, and not one that is left.
     let earlier = earlier_action(ctx, &session, &action(ActionId::default()), &args.order)?;
     let freeze = match (args.freeze, earlier) {
@@ -195,7 +200,7 @@ pub fn unfreeze(ctx: &Context, args: &UnfreezeArgs) -> CliResult {
         (None, _) => only_freeze(&session, &freezes)?,
     };
     let outcome = order(ctx, &session, action(freeze), Vec::new(), &args.order, Some("CLEARED"))?;
-    let in_force = freezes.iter().filter(|it| is_in_force(it)).map(|it| it.action);
+    let in_force = freezes.in_force.iter().map(|it| it.action);
     let others: Vec<_> = in_force.filter(|it| *it != freeze).collect();
     if ctx.json {
         let extra = json!({ "target": target, "freeze": freeze, "other_freezes": others });

@@ -292,7 +292,7 @@ fn fetch_reported(
     unit: &TokenUnit,
     period: &Period,
 ) -> CliResult<Fetched> {
-    let as_of_ms = session.client.status()?.time_ms;
+    let as_of_ms = session.status.time_ms;
     let query = StatementQuery {
         token: TokenRef::Number(unit.id),
         from: args.from.clone(),

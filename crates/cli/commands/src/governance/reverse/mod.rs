@@ -323,10 +323,8 @@ fn reversal_records(
     let mut found = Vec::with_capacity(reversed.len());
     for id in reversed {
         let view = session.client.record(Table::Reversals, RowKey::reversal(*id, token));
-        match view.map(|view| view.record) {
-            Ok(Record::Reversal(record)) => found.push(*record),
-            Err(error) if !error.is_not_found() => return Err(error.into()),
-            _ => {}
+        if let Some(Record::Reversal(record)) = view.optional()?.map(|view| view.record) {
+            found.push(*record);
         }
     }
     Ok(found)
