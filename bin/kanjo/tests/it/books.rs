@@ -432,3 +432,15 @@ fn a_draft_of_a_role_does_not_undo_a_later_change() {
     fixture.run_ok("tx sign role.json --key operator");
     fixture.refused("tx submit role.json", "row_changed");
 }
+
+#[test]
+fn a_draft_of_a_policy_survives_an_issue_but_does_not_undo_a_later_change() {
+    let fixture = with_books(&["alice"], "");
+    for (draft, cap) in [("first", 5_000), ("second", 6_000)] {
+        fixture.run_ok(&format!("token policy set EUR --cap {cap} --draft {draft}.json"));
+        fixture.run_ok(&format!("tx sign {draft}.json --key operator"));
+    }
+    fixture.run_ok("token issue EUR alice 1");
+    fixture.run_ok("tx submit first.json");
+    fixture.refused("tx submit second.json", "row_changed");
+}

@@ -170,7 +170,8 @@ fn whoever_creates_a_token_chooses_its_charter() {
     };
     let plain = create("A", "--charter none");
     assert!(plain.contains("for good: freezes, seizures, reversals, new or lower"), "{plain}");
-    create("B", "--class balance=250");
+    let limited = create("B", "--class balance=250");
+    assert!(limited.contains("for good: seizures, reversals"), "freezes are kept: {limited}");
     assert!(fixture.run_ok("token policy set B --class balance=150").contains("announced"));
     create("C", "--class balance=250 --charter none");
     fixture.refused("token policy set C --class balance=150", "against_charter");

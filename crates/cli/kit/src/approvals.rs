@@ -186,7 +186,9 @@ pub fn order(
     let evidence = if approvers.missing(&signers) == 0 { evidence } else { Vec::new() };
     let expires_in = millis(args.expires_in);
     let order = ActionRequest { action, reason, expires_ms: now_ms().saturating_add(expires_in) };
-    let condition = unchanged_row(session, &order.action, &args.sign);
+    let is_draft = args.sign.draft.is_some();
+    let condition = if is_draft { unchanged_row(session, &order.action)? } else { None };
+    let condition = condition.map(|condition| Operation::Require { condition });
     let operation = Operation::Action { request: Box::new(order), evidence };
     let operations = std::iter::once(operation).chain(condition).collect();
     let sent = send_cosigned(ctx, session, &signers, operations, &args.sign)?;
@@ -194,19 +196,21 @@ pub fn order(
     fetch_outcome(session, sent, id)
 }
 
-/// Returns the condition that keeps a draft of new terms or holders from overwriting a change made
-/// before it is submitted. The ledger does the same for a proposal.
-fn unchanged_row(session: &Session, action: &AdminAction, sign: &SignArgs) -> Option<Operation> {
-    let (table, key) = if let AdminAction::SetTerms { token, wallet, .. } = *action {
-        (Table::Terms, RowKey::wallet_state(wallet, token))
-    } else if let AdminAction::SetRole { grant, .. } = action {
-        (Table::Authorities, RowKey::authority(action.scope(), grant.role))
-    } else {
-        return None;
-    };
+/// Returns the condition that keeps a draft of new terms, holders or a policy from overwriting a
+/// change made before it is submitted. The ledger does the same for a proposal.
+fn unchanged_row(session: &Session, action: &AdminAction) -> CliResult<Option<Condition>> {
     let height = session.status.height;
-    let condition = Condition::Unchanged { table, from: key, to: key, height };
-    sign.draft.is_some().then_some(Operation::Require { condition })
+    let row = |table, key| Some(Condition::Unchanged { table, from: key, to: key, height });
+    Ok(if let AdminAction::SetTerms { token, wallet, .. } = *action {
+        row(Table::Terms, RowKey::wallet_state(wallet, token))
+    } else if let AdminAction::SetRole { grant, .. } = action {
+        row(Table::Authorities, RowKey::authority(action.scope(), grant.role))
+    } else if let AdminAction::SetPolicy { token, .. } = *action {
+        // The token's row would not do, because every issue and redemption changes it.
+        Some(Condition::PolicyIs { token, digest: session.client.token(token)?.policy.digest() })
+    } else {
+        None
+    })
 }
 
 /// Options that select a proposal and the users who sign.

@@ -789,6 +789,9 @@ pub fn condition_text(condition: &Condition, labels: &Labels<'_>) -> String {
             let (table, from, to) = (table.name(), short(&from.0), short(&to.0));
             format!("the {table} from {from} to {to} are unchanged since block {height}")
         }
+        Condition::PolicyIs { token, digest } => {
+            format!("the policy of {} is still {}", labels.symbol(*token), short(digest))
+        }
     }
 }
 
@@ -943,14 +946,15 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
             let money = labels.money(*token, *amount);
             format!("book {money} from {from} to {to}{}", date.unwrap_or_default())
         }
-        AdminAction::Seize { token, from, to, amount, loss } => {
+        AdminAction::Seize { token, from, to, amount, loss, value_date } => {
             let (from, to) = (labels.wallet_short(*from), labels.wallet_short(*to));
             let loss = match loss {
                 None => String::new(),
                 Some(Loss::Payment(id)) => format!(", making good payment {id}"),
                 Some(Loss::Claim(id)) => format!(", making good claim {id}"),
             };
-            format!("seize {} from {from} for {to}{loss}", labels.money(*token, *amount))
+            let date = value_date.map(|date| format!(", dated {date}")).unwrap_or_default();
+            format!("seize {} from {from} for {to}{loss}{date}", labels.money(*token, *amount))
         }
         AdminAction::SetPolicy { token, policy } => {
             let view = labels.token(*token);

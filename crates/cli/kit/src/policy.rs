@@ -70,7 +70,7 @@ pub struct PolicyArgs {
 #[command(next_help_heading = "Policy")]
 pub struct CharterArgs {
     /// The powers that the issuer keeps, for good. Required unless other options name powers, such
-    /// as --freezable. Those add to it.
+    /// as --seizable. Those add to it, and without it they imply --freezable.
     #[arg(long, value_name = "KIND", value_enum)]
     charter: Option<CharterKind>,
     #[command(flatten)]
@@ -108,6 +108,8 @@ impl CharterArgs {
                  money, as courts and laws can require; or --charter none, so that nobody ever can",
             ));
         }
+        // Only `--charter none` gives up the power that courts ask for most.
+        policy.freezable |= self.charter.is_none();
         policy.notice_ms = self.notice.map_or(policy.notice_ms, millis);
         // A plain token has no rules to amend, and stays on the ledger's fast path.
         if self.charter == Some(CharterKind::None) && !policy.is_plain() {

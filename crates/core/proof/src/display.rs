@@ -398,9 +398,10 @@ impl Display for ActionLine<'_> {
                 write_payment(f, *amount, *token, *from, *to)?;
                 value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
-            AdminAction::Seize { token, from, to, amount, .. } => {
+            AdminAction::Seize { token, from, to, amount, value_date, .. } => {
                 write!(f, "seize ")?;
-                write_payment(f, *amount, *token, *from, *to)
+                write_payment(f, *amount, *token, *from, *to)?;
+                value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
             AdminAction::SetPolicy { token, policy } => {
                 write!(f, "set the policy of token {token} to: {}", PolicyLine(policy))

@@ -155,6 +155,13 @@ pub enum Condition {
         /// Height of the block whose state was read.
         height: u64,
     },
+    /// Without this transaction's changes, the token's policy in force has this digest.
+    PolicyIs {
+        /// The token.
+        token: TokenId,
+        /// The [digest](crate::policy::Policy::digest) of the policy.
+        digest: Hash,
+    },
 }
 
 /// Maximum number of rows in the range of a [`Condition::Unchanged`].
@@ -583,6 +590,10 @@ pub enum AdminAction {
         /// wallet must be its payer or creditor.
         #[serde(default)]
         loss: Option<Loss>,
+        /// The date for which it counts in the books, not before that of a payment that it makes
+        /// good. It also requires the accountant role. If absent, it is the date of the block.
+        #[serde(default)]
+        value_date: Option<Date>,
     },
     /// Pays back what reversals took of payments, as after a dispute that the payee has won. What
     /// the payee only owes is cancelled instead. The operation must carry the inclusion proofs of
@@ -731,7 +742,9 @@ impl AdminAction {
         match self {
             Self::SetTerms { credit, .. } if *credit > Amount::ZERO => &[Role::Issuer],
             Self::SetPolicy { .. } => &[Role::Issuer],
-            Self::Book { value_date: Some(_), .. } => &[Role::Accountant],
+            Self::Book { value_date: Some(_), .. } | Self::Seize { value_date: Some(_), .. } => {
+                &[Role::Accountant]
+            }
             Self::Reverse { value_date, overdraw, .. }
             | Self::Reinstate { value_date, overdraw, .. } => {
                 match (value_date, overdraw.as_slice()) {

@@ -5,6 +5,7 @@
 //! that the charter reserves. [`Policy::stricter_than`] defines this order field by field.
 
 use crate::amount::Amount;
+use crate::hash::{Hash, TAG_REPLACED, digest_of};
 use crate::id::WalletId;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -268,6 +269,12 @@ impl Policy {
     #[must_use]
     pub fn is_plain(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// Returns the digest by which a [condition](crate::money::Condition::PolicyIs) names it.
+    #[must_use]
+    pub fn digest(&self) -> Hash {
+        digest_of(TAG_REPLACED, self)
     }
 
     /// Returns the limits of a wallet class.

@@ -10,7 +10,7 @@ use kanjo_cli_kit::output::text::{bold, note};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_client::Subject;
 use kanjo_types::money::{AdminAction, Loss};
-use kanjo_types::{Amount, ClaimId, PaymentId};
+use kanjo_types::{Amount, ClaimId, Date, PaymentId};
 use serde_json::json;
 
 /// Options of `kanjo seize`.
@@ -38,6 +38,10 @@ pub struct SeizeArgs {
     /// The claim that this makes good to its creditor.
     #[arg(long, conflicts_with = "payment")]
     claim: Option<ClaimId>,
+    /// The date for which it counts in the books, such as that of a mistaken issue. The accountant
+    /// must approve too.
+    #[arg(long, value_name = "DATE")]
+    value_date: Option<Date>,
     #[command(flatten)]
     order: ProposalArgs,
 }
@@ -49,7 +53,8 @@ pub fn seize(ctx: &Context, args: &SeizeArgs) -> CliResult {
     let (from, to) = (session.book.wallet(&args.from)?, session.book.wallet(&args.to)?);
     let amount = parse_amount(&args.amount, token.decimals)?;
     let loss = args.payment.map(Loss::Payment).or(args.claim.map(Loss::Claim));
-    let action = AdminAction::Seize { token: token.id, from, to, amount, loss };
+    let value_date = args.value_date;
+    let action = AdminAction::Seize { token: token.id, from, to, amount, loss, value_date };
     let evidence = session.client.evidence_for(&action)?;
     let outcome = order(ctx, &session, action, evidence, &args.order, None)?;
     if ctx.json {

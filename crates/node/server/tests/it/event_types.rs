@@ -41,7 +41,14 @@ fn a_payment_has_events_for_its_refund_and_each_of_its_reversals() {
     it.send(
         0,
         [action(
-            AdminAction::Seize { token, from, to: wallets[3], amount, loss: None },
+            AdminAction::Seize {
+                token,
+                from,
+                to: wallets[3],
+                amount,
+                loss: None,
+                value_date: None,
+            },
             Vec::new(),
         )],
     );
@@ -74,8 +81,14 @@ fn each_reversed_payment_has_its_own_order_number_and_only_real_changes_are_even
 
     // No money can be taken, so no posting has a label.
     let (from, to) = (it.bank.ledger.wallets[2], it.bank.ledger.wallets[3]);
-    let seizure =
-        AdminAction::Seize { token: EUR, from, to, amount: Amount(FUNDS + 60), loss: None };
+    let seizure = AdminAction::Seize {
+        token: EUR,
+        from,
+        to,
+        amount: Amount(FUNDS + 60),
+        loss: None,
+        value_date: None,
+    };
     it.send(0, [action(seizure, Vec::new())]);
     it.reverse(reversal(transaction, 2));
     it.check(&[

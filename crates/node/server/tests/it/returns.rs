@@ -27,7 +27,14 @@ fn execute(it: &Scene, order: AdminAction) -> TransactionId {
 
 fn seizure(it: &Scene, amount: u128, loss: Loss) -> AdminAction {
     let (from, to) = (it.bank.ledger.wallets[3], it.bank.ledger.wallets[1]);
-    AdminAction::Seize { token: EUR, from, to, amount: Amount(amount), loss: Some(loss) }
+    AdminAction::Seize {
+        token: EUR,
+        from,
+        to,
+        amount: Amount(amount),
+        loss: Some(loss),
+        value_date: None,
+    }
 }
 
 fn reinstatement(payment: PaymentId, amount: Option<u128>) -> AdminAction {

@@ -136,6 +136,7 @@ fn seize_one(bank: &Bank) -> AdminAction {
         to: wallets[0],
         amount: Amount(1),
         loss: None,
+        value_date: None,
     }
 }
 

@@ -262,7 +262,14 @@ fn seizure(world: &mut World) -> Movement {
     signed(
         world,
         GOVERNOR,
-        action(AdminAction::Seize { token: YEN, from, to, amount: MONEY, loss: None }),
+        action(AdminAction::Seize {
+            token: YEN,
+            from,
+            to,
+            amount: MONEY,
+            loss: None,
+            value_date: None,
+        }),
     )
 }
 

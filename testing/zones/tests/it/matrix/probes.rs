@@ -65,7 +65,11 @@ fn drain(world: &mut World, movement: &Movement, from: WalletId) -> u128 {
     let (chain, token) = (&world.zones[movement.side], movement.token);
     let (to, amount) = (chain.wallet(RELAYER), Amount(state(chain, from, token).0));
     if amount.0 > 0 {
-        order(world, movement, action(AdminAction::Seize { token, from, to, amount, loss: None }));
+        order(
+            world,
+            movement,
+            action(AdminAction::Seize { token, from, to, amount, loss: None, value_date: None }),
+        );
     }
     amount.0
 }

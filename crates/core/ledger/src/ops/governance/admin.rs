@@ -110,9 +110,11 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         | AdminAction::Reinstate { token, overdraw, .. } => {
             policy_permits(token) && !overdraw.iter().any(|wallet| tx.is_contract_wallet(*wallet))
         }
-        AdminAction::Unfreeze { token, .. } | AdminAction::Seize { token, .. } => {
+        AdminAction::Seize { token, value_date, .. } => {
+            value_date.map_or(Ok(()), |date| tx.check_date(*token, date))?;
             policy_permits(token)
         }
+        AdminAction::Unfreeze { token, .. } => policy_permits(token),
     };
     if is_permitted { Ok(()) } else { Err(ResultCode::PolicyForbids) }
 }
@@ -182,14 +184,14 @@ pub(crate) fn execute_action(
             cancel_claim(tx, claim, Amount(u128::MAX));
             Ok(())
         }
-        AdminAction::Seize { token, from, to, amount, loss } => {
+        AdminAction::Seize { token, from, to, amount, loss, value_date } => {
             let accounts = AccountPair::balances(*from, *to);
             let posting = Posting::new(PostingKind::Seizure, *token, accounts, *amount);
-            let item = loss.map(|loss| make_good(tx, &proven, &posting, loss)).transpose()?;
-            let posting = posting.with_item(item.unwrap_or(Item::Action(record.id)));
+            let item = loss.map(|loss| make_good(tx, &proven, &posting, loss, *value_date));
+            let posting = posting.with_item(item.transpose()?.unwrap_or(Item::Action(record.id)));
             let overdraws = release_to_cover(tx, *from, *token, *amount)? == *amount;
             let movement = Movement::new(MoveReason::Seizure, posting);
-            tx.move_money(Movement { overdraws, ..movement }).map(drop)
+            tx.dated(*value_date, |tx| tx.move_money(Movement { overdraws, ..movement })).map(drop)
         }
         AdminAction::SetPolicy { token, policy } => set_policy(tx, *token, policy),
         AdminAction::SetRole { token, grant } => {

@@ -46,6 +46,10 @@ pub(crate) fn require(tx: &mut Transaction<'_>, condition: &Condition) -> Operat
         Condition::Unchanged { table, from, to, height } => {
             (is_unchanged(tx, table, from, to, height)?, ResultCode::RowChanged)
         }
+        Condition::PolicyIs { token, digest } => {
+            let rules = tx.committed().token(token).and_then(|row| row.record.rules.as_deref());
+            (rules.is_some_and(|it| it.at(tx.time_ms()).digest() == digest), ResultCode::RowChanged)
+        }
         Condition::RowIs { .. } | Condition::RelationIs { .. } => {
             return require_rows(tx, condition);
         }
@@ -85,6 +89,9 @@ fn check_condition_references(tx: &Transaction<'_>, condition: &Condition) -> Op
             Ok(())
         }
         Condition::UserIs { user, .. } => tx.check_users_known(&[*user]),
+        Condition::PolicyIs { token, .. } => {
+            tx.token_record(*token).map(drop).ok_or(ResultCode::UnknownToken)
+        }
         Condition::NotBefore { .. }
         | Condition::NotAfter { .. }
         | Condition::RowIs { .. }

@@ -230,6 +230,7 @@ impl ScenarioState {
     /// Parses `seizes 5 JPY from bob for alice`, and `against payment t1` or `against claim r`.
     fn seizure(&mut self, words: &mut Words<'_>) -> (AdminAction, Vec<ReversalEvidence>) {
         let without = words.flag("without evidence");
+        let value_date = words.clause("dated").map(date);
         let payment = words.clause("against payment").map(|it| self.payment_id(it));
         let claim = words.clause("against claim").map(|it| Loss::Claim(self.claim_id(it)));
         let ["seizes", value, symbol, "from", from, "for", to] = words.0[..] else {
@@ -238,7 +239,8 @@ impl ScenarioState {
         let (token, from, to) = (self.token(symbol), self.wallet(from), self.wallet(to));
         let evidence = payment.filter(|_| !without).map(|id| self.evidence(id.transaction));
         let loss = payment.map(Loss::Payment).or(claim);
-        let action = AdminAction::Seize { token, from, to, amount: amount(value), loss };
+        let action =
+            AdminAction::Seize { token, from, to, amount: amount(value), loss, value_date };
         (action, evidence.into_iter().collect())
     }
 

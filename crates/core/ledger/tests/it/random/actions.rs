@@ -151,6 +151,7 @@ impl Run {
                     to: self.wallet(to, 0),
                     amount: Amount(amount),
                     loss: None,
+                    value_date: None,
                 }
             }
             _ => match pick % 3 {
@@ -337,7 +338,7 @@ impl Run {
             }
         };
         let amount = Amount(1 + plan.amount % 8);
-        Some(AdminAction::Seize { token, from, to, amount, loss: Some(loss) })
+        Some(AdminAction::Seize { token, from, to, amount, loss: Some(loss), value_date: None })
     }
 
     /// Returns what a reversal of the whole transaction names.

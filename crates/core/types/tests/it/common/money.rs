@@ -92,6 +92,7 @@ pub fn condition() -> impl Strategy<Value = Condition> {
             Condition::FeeAtMost { wallet, token, amount, max_fee }
         }),
         (user(), any::<u64>()).prop_map(|(user, version)| Condition::UserIs { user, version }),
+        (token(), hash()).prop_map(|(token, digest)| Condition::PolicyIs { token, digest }),
         (wallet(), token(), any::<u64>()).prop_map(|(wallet, token, height)| {
             let key = kanjo_types::record::RowKey::wallet_state(wallet, token);
             Condition::Unchanged {
@@ -209,8 +210,15 @@ pub fn action() -> impl Strategy<Value = AdminAction> {
                 AdminAction::Reverse { token, payments, trail, value_date, overdraw }
             }
         ),
-        (token(), wallet(), wallet(), amount(), of(loss())).prop_map(
-            |(token, from, to, amount, loss)| AdminAction::Seize { token, from, to, amount, loss }
+        (token(), wallet(), wallet(), amount(), of(loss()), of(banking::date())).prop_map(
+            |(token, from, to, amount, loss, value_date)| AdminAction::Seize {
+                token,
+                from,
+                to,
+                amount,
+                loss,
+                value_date
+            }
         ),
         (token(), parts(), of(banking::date()), vec(wallet(), 0..3)).prop_map(
             |(token, payments, value_date, overdraw)| {

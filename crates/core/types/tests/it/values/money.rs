@@ -172,6 +172,7 @@ pub fn actions() -> Vec<(&'static str, AdminAction)> {
                 to: OTHER_WALLET,
                 amount: Amount(700),
                 loss: Some(Loss::Payment(payment(1))),
+                value_date: None,
             },
         ),
         (

@@ -18,9 +18,11 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let require = |condition| Operation::Require { condition };
     let [from, to] = [token, TokenId(9)].map(|token| RowKey::wallet_state(wallet, token));
     let table = Table::WalletStates;
+    let digest = kanjo_types::policy::Policy::default().digest();
     vec![
         ("require: unchanged", require(Condition::Unchanged { table, from, to, height: 12 })),
         ("require: user_is", require(Condition::UserIs { user, version: 3 })),
+        ("require: policy_is", require(Condition::PolicyIs { token, digest })),
         ("require: fee_at_most", require(Condition::FeeAtMost { wallet, token, amount, max_fee })),
         ("set quota", Operation::SetQuota { user, resource, limit: Some(5_000) }),
         ("reset quota", Operation::SetQuota { user, resource, limit: None }),

@@ -299,6 +299,7 @@ pub(crate) fn make_good(
     proven: &ProvenPostings<'_>,
     seizure: &Posting,
     loss: Loss,
+    value_date: Option<Date>,
 ) -> Result<Item, ResultCode> {
     let Posting { token, to, amount, .. } = *seizure;
     let check_payee =
@@ -320,6 +321,7 @@ pub(crate) fn make_good(
                 return Err(ResultCode::NotReversible);
             }
             check_payee(payment.payer)?;
+            payment.check_date(tx, value_date)?;
             let record = payment.returns(tx);
             let claimed = cancel_claims(tx, &record, amount)?;
             payment.requested = Some(Amount(amount.0 - claimed.0));
