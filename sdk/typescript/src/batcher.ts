@@ -26,6 +26,8 @@ interface Entry {
 
 const REQUESTS_MAX = 4;
 const REQUEST_BYTES_MAX = 4 << 20;
+/** An attempt gets extra time to upload its transactions at this rate. */
+const UPLOAD_BYTES_PER_S = 32 << 10;
 const HEADERS = { "content-type": "application/octet-stream", accept: "application/json" };
 
 /** Refusals after which another node is more likely to accept. */
@@ -71,7 +73,8 @@ export class Batcher {
   }
 
   async #post(batch: Entry[]): Promise<void> {
-    const request = { deadline: new Deadline(this.attemptMs), waiting: batch.length };
+    const uploadMs = Math.ceil((1000 * batch.reduce((size, it) => size + it.bytes.length, 0)) / UPLOAD_BYTES_PER_S);
+    const request = { deadline: new Deadline(this.attemptMs + uploadMs), waiting: batch.length };
     const failOver = this.transport.failover();
     for (const entry of batch) entry.request = request;
     this.#requests++;

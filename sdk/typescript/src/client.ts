@@ -4,6 +4,7 @@ import { Account, type AccountOptions } from "./account.js";
 import type { Cancellable } from "./arguments.js";
 import { Batcher } from "./batcher.js";
 import { type Codec, parseField, parseJson, u64 } from "./codec.js";
+import { TIMER_MAX_MS } from "./deadline.js";
 import { type BytesInput, callsOf, decodeRevert, digitsOf, hasResult } from "./contract.js";
 import { ApiError, FailedError, InvalidArgumentError, refuseUnknown, UnsupportedGenesisError } from "./errors.js";
 import type { Signer } from "./key.js";
@@ -64,9 +65,6 @@ export interface Balance {
   /** Those freezes, each with its end. */
   freezes: FreezeView[];
 }
-
-/** The largest delay that `setTimeout` honours. */
-const TIMER_MAX_MS = 2 ** 31 - 1;
 
 function setting(
   options: ConnectOptions,

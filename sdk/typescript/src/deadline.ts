@@ -2,6 +2,8 @@
 
 const BACKOFF_FIRST_MS = 50;
 const BACKOFF_MAX_MS = 2000;
+/** The largest delay that `setTimeout` honours. */
+export const TIMER_MAX_MS = 2 ** 31 - 1;
 
 /** The deadlines that follow each signal. They share one listener, because Node warns above ten. */
 const followers = new WeakMap<AbortSignal, Set<AbortController>>();
@@ -30,7 +32,7 @@ export class Deadline extends AbortController {
   /** Sets the remaining time. */
   restart(ms: number): void {
     clearTimeout(this.#timer);
-    if (ms === Infinity) return;
+    if (ms > TIMER_MAX_MS) return;
     this.#timer = setTimeout(() => this.abort(new DOMException(`no answer in ${ms} ms`, "TimeoutError")), ms);
   }
 
@@ -40,10 +42,13 @@ export class Deadline extends AbortController {
   }
 }
 
-/** Waits after `failures` failed attempts, for at least `minimumMs`. Returns early if aborted. */
+/**
+ * Waits after `failures` failed attempts, for at least `minimumMs`. Returns early if aborted. The
+ * jitter is added to that minimum, so that clients that were refused together return apart.
+ */
 export async function backOff(failures: number, minimumMs: number, signal?: AbortSignal): Promise<void> {
-  const ms = Math.min(BACKOFF_FIRST_MS * 2 ** (failures - 1), BACKOFF_MAX_MS) * (0.5 + Math.random() / 2);
-  const wait = new Deadline(Math.max(ms, minimumMs), signal);
+  const ms = minimumMs + Math.min(BACKOFF_FIRST_MS * 2 ** (failures - 1), BACKOFF_MAX_MS) / 2;
+  const wait = new Deadline(ms + Math.random() * Math.min(ms, BACKOFF_MAX_MS), signal);
   if (!wait.signal.aborted) await new Promise((resolve) => wait.signal.addEventListener("abort", resolve));
   wait.end();
 }

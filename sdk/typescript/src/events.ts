@@ -5,6 +5,7 @@
 
 import { createParser, type EventSourceMessage } from "eventsource-parser";
 import { backOff, Deadline } from "./deadline.js";
+import { ApiError } from "./errors.js";
 import { Event } from "./ledger.js";
 import { isTemporary, parseResponse, type Query, type Transport } from "./transport.js";
 
@@ -47,6 +48,7 @@ export async function* subscribe(
 ): AsyncGenerator<Event, void> {
   let { after } = query;
   for (let failures = 1, isFirst = true; !signal?.aborted; failures++, isFirst = false) {
+    let minimumMs = 0;
     try {
       const response = await transport.open("/v1/stream/events", { ...query, after }, signal, async (it) => it);
       const failOver = transport.failover();
@@ -61,7 +63,8 @@ export async function* subscribe(
       if (!signal?.aborted) failOver();
     } catch (error) {
       if (!signal?.aborted && (isFirst || !isTemporary(error))) throw error;
+      if (error instanceof ApiError) minimumMs = error.retryAfterMs;
     }
-    await backOff(failures, 0, signal);
+    await backOff(failures, minimumMs, signal);
   }
 }

@@ -63,7 +63,8 @@ function classify(
   const { refusal, field } = attempt;
   return [
     new RefusedError(refusal, messageOf(RefusalMessages, refusal), id, field || null),
-    refusal === "already_used",
+    // With the field `index`, the node could not look up whether the transaction is recorded.
+    refusal === "already_used" || (refusal === "overloaded" && field === "index"),
   ];
 }
 

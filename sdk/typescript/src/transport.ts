@@ -75,7 +75,7 @@ export async function readText(response: Response): Promise<string> {
 
 async function problemOf(response: Response): Promise<ApiError> {
   const [text, { status }] = [await readText(response), response];
-  const seconds = status === 429 ? Number(response.headers.get("retry-after")) || 0 : 0;
+  const seconds = status === 429 ? Math.max(Number(response.headers.get("retry-after")) || 0, 0) : 0;
   const retryAfterMs = Math.min(seconds * 1000, RETRY_AFTER_MAX_MS);
   try {
     const { code, detail, field, position, common_height, resume_after } = JSON.parse(text);

@@ -20,7 +20,7 @@ from . import codec
 from . import types as t
 from ._submitter import receipt_of
 from ._text import parse_prefixed
-from ._transport import JSON_RPC_PATH, Query, Transport, decode, is_temporary
+from ._transport import JSON_RPC_PATH, Backoff, Query, Transport, decode, is_temporary
 from .account import TransactionBuilder
 from .errors import ApiError, InvalidArgumentError, KanjoError, Revert, RevertedError
 from .money import Balance, Token
@@ -30,7 +30,6 @@ from .transaction import Receipt
 #: A statement is held in memory, so its length is bounded. `journal` has no such limit.
 STATEMENT_ENTRIES_MAX = 1_000_000
 STATEMENT_PAGES_MAX = 100_000
-_RESUBSCRIBE_PAUSE_S = 1.0
 
 
 class _Page(Protocol):
@@ -445,6 +444,7 @@ class Queries(ABC):
     def _events(
         self, after: t.EventId, place: tuple[int, ...], wallet: t.WalletId | None
     ) -> Iterator[t.Event]:
+        backoff = Backoff(len(self._transport.urls))
         while not self._transport.closed.is_set():
             try:
                 query = {"after": after, "wallet": wallet, "wait": "true"}
@@ -452,8 +452,9 @@ class Queries(ABC):
             except KanjoError as error:
                 if not is_temporary(error):
                     raise
-                self._transport.closed.wait(_RESUBSCRIBE_PAUSE_S)
+                self._transport.closed.wait(backoff.next_pause_s(error))
                 continue
+            backoff = Backoff(len(self._transport.urls))
             if page.chain != self.chain:
                 raise ApiError(200, "wrong_chain", "the node serves another ledger")
             for event in page.events:

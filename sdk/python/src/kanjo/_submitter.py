@@ -74,7 +74,8 @@ class Submission:
 
     def refuse(self, code: str, detail: str, name: str | None) -> None:
         self.error = RefusedError(code, detail, name, self.transaction.id)
-        if code == "already_used":
+        # With the field `index`, the node could not look up whether the transaction is recorded.
+        if code == "already_used" or (code, name) == ("overloaded", "index"):
             self.in_doubt = True
         elif code not in _UNAVAILABLE and code not in _BUSY:
             is_conclusive = code in _CONCLUSIVE or code.startswith("invalid_")
@@ -158,6 +159,7 @@ class Submitter:
     def _deliver(self, batch: list[Submission]) -> None:
         """Resolves every submission of the batch."""
         backoff, closed = Backoff(len(self._transport.urls)), self._transport.closed
+        retry_at = time.monotonic()
         while True:
             for it in batch:
                 is_late = time.monotonic() >= it.deadline or closed.is_set()
@@ -166,16 +168,20 @@ class Submitter:
             if not (batch := _unresolved(batch)):
                 return
             deadline = min(submission.deadline for submission in batch)
+            if time.monotonic() < retry_at:
+                # The deadline of one submission does not shorten the pause of the others.
+                closed.wait(min(retry_at, deadline) - time.monotonic())
+                continue
             error = self._attempt(batch, deadline)
             if not (batch := _unresolved(batch)):
                 return
-            closed.wait(min(backoff.next_pause_s(error), deadline - time.monotonic()))
+            retry_at = time.monotonic() + backoff.next_pause_s(error)
 
     def _attempt(self, batch: list[Submission], deadline: float) -> KanjoError | None:
         """Sends one request, and returns its error if it failed as a whole."""
         frames = (it.transaction.data for it in batch)
         body = b"".join(len(frame).to_bytes(4, "little") + frame for frame in frames)
-        timeout_s = self._transport.attempt_timeout_s(self._timeout_s, deadline)
+        timeout_s = self._transport.attempt_timeout_s(self._timeout_s, deadline, len(body))
         try:
             answer = self._transport.request("/v1/transactions", timeout_s, body)
             outcomes = decode(t.BatchSubmitResponse, answer).outcomes

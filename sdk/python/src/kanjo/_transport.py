@@ -39,6 +39,8 @@ _CHUNK_BYTES = 64 << 10
 _IDLE_CONNECTIONS_MAX = 32
 _BACKOFF_INITIAL_S = 0.05
 _BACKOFF_MAX_S = 2.0
+# An attempt gets extra time to upload its transactions at this rate.
+_UPLOAD_BYTES_PER_S = 32 << 10
 # The start of the code of an error response that is not a problem.
 _FOREIGN = "http_"
 JSON_RPC_PATH = "/v1/eth"
@@ -58,9 +60,10 @@ class Backoff:
 
     def next_pause_s(self, error: KanjoError | None) -> float:
         self._unsent = self._unsent + 1 if isinstance(error, UnsentError) else 0
-        pause_s = self._pause_s * random.uniform(0.5, 1)
+        pause_s = self._pause_s / 2 + (error.retry_after_s if isinstance(error, ApiError) else 0)
         self._pause_s = min(2 * self._pause_s, _BACKOFF_MAX_S)
-        return max(pause_s, error.retry_after_s if isinstance(error, ApiError) else 0)
+        # Jitter is added to `Retry-After`, so that clients that were refused together return apart.
+        return pause_s + random.random() * min(pause_s, _BACKOFF_MAX_S)
 
     @property
     def is_hopeless(self) -> bool:
@@ -94,8 +97,8 @@ def _problem(response: urllib3.BaseHTTPResponse, body: bytes) -> ApiError:
     except (ValueError, KeyError, TypeError, RecursionError):
         code, detail, field = f"{_FOREIGN}{response.status}", "the response is not from Kanjo", None
     error = ApiError(response.status, code, detail, field)
-    # With other statuses the pause is meant for this node, and the next attempt goes to another.
     wait = response.headers.get("retry-after", "")
+    # With other statuses the pause is meant for this node, and the next attempt goes to another.
     if response.status == 429 and re.fullmatch("[0-9]{1,4}", wait):
         error.retry_after_s = int(wait)
     return error
@@ -168,10 +171,10 @@ class Transport:
             ),
         )
 
-    def attempt_timeout_s(self, total_s: float, deadline: float) -> float:
-        """Returns the time for one attempt, which leaves some for other nodes."""
+    def attempt_timeout_s(self, total_s: float, deadline: float, size: int = 0) -> float:
+        """Returns the time for one attempt with `size` bytes, leaving some for other nodes."""
         share_s = total_s / 3 if len(self.urls) > 1 else total_s
-        return max(0.001, min(share_s, deadline - time.monotonic()))
+        return max(0.001, min(share_s + size / _UPLOAD_BYTES_PER_S, deadline - time.monotonic()))
 
     def request(self, target: str, timeout_s: float, body: bytes | str | None = None) -> bytes:
         """Sends one GET, or a POST of frames or JSON text. The next node replaces a faulty one."""

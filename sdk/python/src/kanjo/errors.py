@@ -116,7 +116,7 @@ class ApiError(KanjoError):
         super().__init__(code, detail)
         self.status = status
         self.field = field
-        #: How long a client that has reached a rate limit should wait.
+        #: How long a client that got a 429 should wait.
         self.retry_after_s = 0
 
 

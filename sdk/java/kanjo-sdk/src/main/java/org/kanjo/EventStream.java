@@ -70,7 +70,7 @@ public final class EventStream implements Iterable<Event>, AutoCloseable {
     try {
       while (!isClosed) {
         if (body == null) {
-          Thread.sleep(transport.backoffMs(failures++));
+          Thread.sleep(transport.backoffMs(++failures, 0));
           connect();
         }
         Event event = nextBufferedEvent();

@@ -201,8 +201,10 @@ final class Submitter implements AutoCloseable {
     batch.forEach(submission -> frames.putInt(submission.bytes.length).put(submission.bytes));
     var body = new RequestBody(frames.array());
     int node = transport.node();
+    long waitMs = 0;
     try {
-      Transport.Response response = transport.post(node, body, System.nanoTime() + transport.attemptNanos(timeout));
+      Transport.Response response = transport.post(node, body, System.nanoTime() + transport.attemptNanos(timeout, frames.capacity()));
+      waitMs = response.retryAfterMs();
       batch.forEach(submission -> submission.refusedConnections = 0);
       if (response.status() == 200) {
         onOutcomes(batch, node, Transport.decode(response.body(), BatchSubmitResponse.CODEC).outcomes());
@@ -216,7 +218,7 @@ final class Submitter implements AutoCloseable {
       for (Submission submission : batch) {
         submission.note(error, isSent);
         submission.refusedConnections = isSent ? 0 : submission.refusedConnections + 1;
-        retryUnless(transport.isDown(submission.refusedConnections), submission, 0);
+        retryUnless(transport.isDown(submission.refusedConnections), submission, waitMs);
       }
     }
   }
@@ -273,7 +275,7 @@ final class Submitter implements AutoCloseable {
         submission.isAlone = true;
         queue.add(submission);
       } else {
-        onRefused(submission, node, error, problem.status() == 429 ? response.retryAfterMs() : 0);
+        onRefused(submission, node, error, response.retryAfterMs());
       }
     }
   }
@@ -283,7 +285,8 @@ final class Submitter implements AutoCloseable {
     boolean isUnavailable = UNAVAILABLE.contains(error.code());
     boolean isBusy = BUSY.contains(error.code());
     // A node whose index lags cannot tell whether an expired transaction was recorded.
-    boolean isUndecided = error.code().equals("overloaded") && submission.transaction.body().validUntilMs() < System.currentTimeMillis();
+    boolean isUndecided = error.code().equals("overloaded")
+        && (error.field().equals("index") || submission.transaction.body().validUntilMs() < System.currentTimeMillis());
     submission.note(error, isUndecided || error.code().equals("already_used"));
     if (isUnavailable || !isBusy && submission.isInDoubt()) {
       transport.failOver(node);
@@ -296,7 +299,7 @@ final class Submitter implements AutoCloseable {
     if (isFinal && !submission.isInDoubt()) {
       submission.expire();
     } else {
-      timer.schedule(() -> queue.add(submission), Math.max(waitMs, transport.backoffMs(++submission.failures)), TimeUnit.MILLISECONDS);
+      timer.schedule(() -> queue.add(submission), transport.backoffMs(++submission.failures, waitMs), TimeUnit.MILLISECONDS);
     }
   }
 

@@ -40,6 +40,7 @@ final class Transport implements AutoCloseable {
   private static final long BACKOFF_FIRST_MS = 50;
   private static final long BACKOFF_MAX_MS = 2_000;
   private static final long RETRY_AFTER_MAX_S = 60;
+  private static final long UPLOAD_BYTES_PER_S = 32 << 10;
   private static final Pattern LOOPBACK = Pattern.compile("localhost|127(\\.(25[0-5]|2[0-4]\\d|1?\\d?\\d)){3}|\\[::1]");
 
   /** A complete response. */
@@ -104,14 +105,17 @@ final class Transport implements AutoCloseable {
   }
 
   /**
-   * Returns the wait after {@code failures} failed attempts. Every node is tried once without one.
+   * Returns the wait after {@code failures} failed attempts, which grows once every node was tried.
+   * Jitter is added to {@code minimumMs}, so that clients that were refused together return apart.
    */
-  long backoffMs(int failures) {
-    if (failures < nodes.size()) {
-      return 0;
-    }
-    long ceiling = Math.min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << Math.min(failures - nodes.size(), 16));
-    return ThreadLocalRandom.current().nextLong(ceiling / 2, ceiling + 1);
+  long backoffMs(int failures, long minimumMs) {
+    return backoffMs(Math.max(0, failures - nodes.size()), minimumMs, ThreadLocalRandom.current().nextDouble());
+  }
+
+  /** Computes that wait for a {@code random} number from 0 to 1. */
+  static long backoffMs(int doublings, long minimumMs, double random) {
+    long ms = minimumMs + Math.min(BACKOFF_MAX_MS, BACKOFF_FIRST_MS << Math.min(doublings, 16)) / 2;
+    return ms + (long) (random * Math.min(ms, BACKOFF_MAX_MS));
   }
 
   /** Returns whether so many refused connections in a row show that waiting is pointless. */
@@ -119,9 +123,13 @@ final class Transport implements AutoCloseable {
     return refusedConnections >= 2 * nodes.size();
   }
 
-  /** Returns the time limit of one attempt, so that a node that hangs leaves time for another. */
-  long attemptNanos(Duration total) {
-    return total.toNanos() / (nodes.size() > 1 ? 3 : 1);
+  /**
+   * Returns the time limit of one attempt, so that a node that hangs leaves time for another. It
+   * includes the time to upload {@code bytes} over a slow link.
+   */
+  long attemptNanos(Duration total, int bytes) {
+    long share = total.toNanos() / (nodes.size() > 1 ? 3 : 1);
+    return share + Math.min(total.toNanos() - share, TimeUnit.SECONDS.toNanos(bytes) / UPLOAD_BYTES_PER_S);
   }
 
   UnreachableException unreachable(int node, Exception cause) {
@@ -231,19 +239,18 @@ final class Transport implements AutoCloseable {
     try {
       for (int failures = 1, refusedConnections = 0; !isClosed; failures++) {
         int node = node();
-        long waitMs = backoffMs(failures);
+        long waitMs = backoffMs(failures, 0);
         try {
-          Attempt<T> attempt = read.attempt(node, System.nanoTime() + Math.min(attemptNanos(timeout), deadline - System.nanoTime()));
+          Attempt<T> attempt = read.attempt(node, System.nanoTime() + Math.min(attemptNanos(timeout, 0), deadline - System.nanoTime()));
           if (attempt.error == null) {
             return attempt.value;
           }
           refusedConnections = 0;
           error = attempt.error.problem();
-          if (attempt.error.status == 429) {
-            waitMs = Math.max(waitMs, attempt.error.retryAfterMs);
-          } else if (attempt.error.status == 421 || attempt.error.status >= 500) {
+          waitMs = backoffMs(failures, attempt.error.retryAfterMs);
+          if (attempt.error.status == 421 || attempt.error.status >= 500) {
             failOver(node);
-          } else {
+          } else if (attempt.error.status != 429) {
             throw error;
           }
         } catch (IOException lost) {
@@ -297,7 +304,8 @@ final class Transport implements AutoCloseable {
   private Response finish(HttpResponse<ResponseBody> response, long deadline) throws IOException, InterruptedException {
     try {
       String seconds = response.headers().firstValue("Retry-After").filter(value -> value.matches("[0-9]{1,9}")).orElse("0");
-      long retryAfterMs = 1_000 * Math.min(Long.parseLong(seconds), RETRY_AFTER_MAX_S);
+      // With other statuses the pause is meant for this node, and the next attempt goes to another.
+      long retryAfterMs = response.statusCode() == 429 ? 1_000 * Math.min(Long.parseLong(seconds), RETRY_AFTER_MAX_S) : 0;
       var complete = new Response(response.statusCode(), response.body().readAll(deadline, RESPONSE_BYTES_MAX), retryAfterMs);
       if (complete.status == 409 && complete.problem() instanceof LedgerRestoredException) {
         seen.updateAndGet(it -> it.timeline.equals(timelineOf(response)) ? it : new Seen(0, timelineOf(response)));

@@ -110,6 +110,8 @@ class FaultsTest {
     "lost nonce_too_high nonce_too_low ok, paid",
     "lost 401:unauthenticated, OutcomeUnknownException outcome_unknown",
     "html no_leader, OutcomeUnknownException outcome_unknown",
+    "429:overloaded ok, paid",
+    "index expired, OutcomeUnknownException outcome_unknown",
     "stranger, OutcomeUnknownException outcome_unknown",
     "stalled, OutcomeUnknownException outcome_unknown",
   })
@@ -218,6 +220,7 @@ class FaultsTest {
         case "ok", "replayed" -> new SubmitOutcome.Recorded(id, 1, 0, ResultCode.OK, null, answer.equals("replayed"));
         case "failed" -> new SubmitOutcome.Recorded(id, 1, 0, ResultCode.INSUFFICIENT_FUNDS, 0L, false);
         case "stranger" -> new SubmitOutcome.Recorded(Hash.ZERO, 1, 0, ResultCode.OK, null, true);
+        case "index" -> new SubmitOutcome.Refused(Refusal.OVERLOADED, "index");
         default -> new SubmitOutcome.Refused(Refusal.valueOf(answer.toUpperCase(Locale.ROOT)), "");
       }));
     }

@@ -69,7 +69,7 @@ public record KanjoProperties(
    * @param cursorDirectory Directory in which listeners keep their place. A CursorStore bean can
    *     replace it.
    * @param retryDelay Wait before an event is delivered again to a listener that threw an
-   *     exception.
+   *     exception. Up to half as much is added at random.
    * @param autoStartup Whether listeners start with the application.
    */
   public record Events(File cursorDirectory, @DefaultValue("5s") Duration retryDelay, @DefaultValue("true") boolean autoStartup) {}

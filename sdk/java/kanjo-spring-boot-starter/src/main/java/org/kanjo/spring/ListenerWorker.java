@@ -6,6 +6,7 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
@@ -121,10 +122,12 @@ final class ListenerWorker {
       return;
     }
     failure = error;
-    LOG.error("Listener " + endpoint.id + " failed, and resumes after event " + cursor + " in " + retryDelay.toMillis() + " ms", error);
+    // Listeners that lost their streams together must not reconnect together.
+    long waitMs = (long) (retryDelay.toMillis() * ThreadLocalRandom.current().nextDouble(1, 1.5));
+    LOG.error("Listener " + endpoint.id + " failed, and resumes after event " + cursor + " in " + waitMs + " ms", error);
     try {
       interruptibly(() -> {
-        Thread.sleep(retryDelay.toMillis());
+        Thread.sleep(waitMs);
         return null;
       });
     } catch (Exception stopped) {
