@@ -1,6 +1,7 @@
 //! Exponential backoff: `backon`'s sequence of delays, as a value that a state machine can copy.
 //!
-//! The caller does the waiting, on a real or a simulated clock, and adds jitter if it needs any.
+//! The caller does the waiting, on a real or a simulated clock, and adds [`jitter`] if it needs
+//! any.
 //!
 //! # Invariants
 //! - A delay depends only on the limits and the number of failures, so a simulation can replay it.
@@ -53,9 +54,33 @@ impl Backoff {
     }
 }
 
+/// Returns a random duration between 50% and 100% of `delay`, so that those who failed together do
+/// not retry together.
+#[must_use]
+pub fn jitter(delay: Duration) -> Duration {
+    let mut byte = [0u8; 1];
+    // Without randomness the delay is the minimum, which is harmless.
+    let _ = getrandom::fill(&mut byte);
+    delay / 2 + delay * u32::from(byte[0]) / 512
+}
+
+/// Returns the time that `bytes` take on the slowest link that counts as working, 32 KiB/s. Add it
+/// to the timeout of a transfer whose progress cannot be observed.
+#[must_use]
+pub fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / (32 << 10)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn jitter_spreads_a_delay_over_its_upper_half() {
+        let delay = Duration::from_secs(2);
+        let all: std::collections::BTreeSet<_> = (0..200).map(|_| jitter(delay)).collect();
+        assert!(all.len() > 20 && all.iter().all(|it| (delay / 2..delay).contains(it)), "{all:?}");
+    }
 
     #[test]
     fn delays_double_exactly_up_to_the_maximum_and_restart_after_a_reset() {

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 /// Returns the drill's command, which keeps its temporary files in `dir`.
 fn drill(dir: &Path) -> Command {
     let mut command = kanjo(dir, &["drill", "regions", "--duration", "3s", "--rate", "10"]);
-    command.env("TMPDIR", dir);
+    command.args(["--bandwidth", "5", "--delay", "50ms"]).env("TMPDIR", dir);
     command
 }
 

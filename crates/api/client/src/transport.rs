@@ -12,7 +12,7 @@ use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
 use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
-use kanjo_runtime::backoff::Backoff;
+use kanjo_runtime::backoff::{Backoff, jitter, transfer_time};
 use kanjo_types::ChainId;
 use kanjo_types::genesis::{self, GENESIS_VERSION, UnsupportedGenesis};
 use kanjo_types::invariant::guaranteed;
@@ -35,7 +35,7 @@ pub struct Limits {
     pub connect: Duration,
     /// Timeout for a whole read request.
     pub read: Duration,
-    /// Timeout for a submitted transaction to become final.
+    /// Timeout for a submitted transaction to become final. A large request has more.
     pub submit: Duration,
     /// Maximum number of attempts per request when connections are lost or the node is overloaded.
     pub attempts: u32,
@@ -62,12 +62,12 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns the backoff before attempt number `attempt`. The first attempt is number 0 and has
-    /// none.
+    /// Returns the backoff before attempt number `attempt`, which a random part of up to half
+    /// shortens. The first attempt is number 0 and has none.
     #[must_use]
     pub fn backoff_before(&self, attempt: u32) -> Duration {
         let backoff = Backoff::new(self.backoff_first, self.backoff_max);
-        attempt.checked_sub(1).map_or(Duration::ZERO, |failure| backoff.delay(failure))
+        attempt.checked_sub(1).map_or(Duration::ZERO, |failure| jitter(backoff.delay(failure)))
     }
 }
 
@@ -459,15 +459,11 @@ impl Transport {
         request: RequestBuilder<WithBody>,
         content: RequestBody<'_>,
     ) -> Result<Vec<u8>, TransportError> {
-        let request = request
-            .content_type(content.media_type)
-            .config()
-            .timeout_global(Some(self.limits.submit))
-            .build();
-        let response = request
-            .send(content.bytes)
-            .map_err(|error| self.classify_error(error, self.limits.submit))?;
-        self.read_response(response, self.limits.submit)
+        let limit = self.limits.submit.saturating_add(transfer_time(content.bytes.len()));
+        let request = request.content_type(content.media_type);
+        let request = request.config().timeout_global(Some(limit)).build();
+        let response = request.send(content.bytes).map_err(|it| self.classify_error(it, limit))?;
+        self.read_response(response, limit)
     }
 
     /// Opens a stream of server-sent events, which resumes after `last_id` if there is one.
@@ -657,12 +653,14 @@ impl Transport {
     }
 }
 
-/// Returns the wait that a 429 response asks for, if it is short enough. A 503 is not waited for,
-/// because another node, or a new leader, may be ready much sooner.
+/// Returns the wait that a 429 response asks for, if it is short enough, plus up to as much again
+/// at random. A 503 is not waited for, because another node, or a new leader, may be ready much
+/// sooner.
 fn retry_after(response: &Response<Body>) -> Option<Duration> {
     let seconds = response.headers().get("retry-after")?.to_str().ok()?.parse().ok()?;
     let is_limit = response.status() == StatusCode::TOO_MANY_REQUESTS;
-    Some(Duration::from_secs(seconds)).filter(|wait| is_limit && *wait <= RETRY_AFTER_MAX)
+    let wait = Duration::from_secs(seconds);
+    (is_limit && wait <= RETRY_AFTER_MAX).then(|| jitter(2 * wait))
 }
 
 fn bad_url(url: &str, problem: &'static str) -> ClientError {
@@ -716,9 +714,10 @@ mod tests {
     #[test]
     fn backoff_doubles_up_to_the_maximum() {
         let limits = Limits::default();
-        let waits: Vec<u128> = (0..8).map(|n| limits.backoff_before(n).as_millis()).collect();
-        assert_eq!(waits, [0, 50, 100, 200, 400, 800, 1600, 2000]);
-        assert_eq!(limits.backoff_before(100), limits.backoff_max);
+        for (attempt, max_ms) in [(0, 0), (1, 50), (2, 100), (6, 1_600), (7, 2_000), (100, 2_000)] {
+            let wait_ms = limits.backoff_before(attempt).as_millis();
+            assert!((max_ms / 2..=max_ms).contains(&wait_ms), "{attempt}: {wait_ms}");
+        }
     }
 
     #[test]

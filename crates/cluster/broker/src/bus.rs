@@ -280,6 +280,10 @@ impl Bus for BrokerBus {
     fn publish(&self, topic: Topic, body: Bytes) {
         self.mesh.peer_numbers().into_iter().for_each(|to| self.send(to, topic, body.clone()));
     }
+
+    fn is_transferring_entries(&self) -> bool {
+        self.mesh.is_transferring_entries()
+    }
 }
 
 #[cfg(test)]

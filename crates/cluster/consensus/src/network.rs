@@ -50,8 +50,7 @@ pub(crate) struct Network<R> {
     pub(crate) id: u16,
     pub(crate) bus: Arc<dyn Bus>,
     pub(crate) log: LogReader,
-    /// Timeout for a small append, including the follower's fsync. openraft's default is the
-    /// heartbeat timeout, which is too short for a large block.
+    /// See [`crate::raft::RaftConfig::append_timeout_ms`].
     pub(crate) append_timeout: Duration,
     pub(crate) runtime: PhantomData<fn() -> R>,
 }

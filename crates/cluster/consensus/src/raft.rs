@@ -60,8 +60,8 @@ pub struct RaftConfig {
     /// Upper bound of the election timeout, and the leader lease: a follower votes for no other
     /// node for this long after it last heard from the leader.
     pub election_max_ms: u64,
-    /// Timeout for replicating a small batch to a follower's disk; large batches get longer. If the
-    /// last append before a pause is lost, it is resent after this long.
+    /// The time for which an append may make no progress, including the follower's fsync. On a bus
+    /// that loses messages, the last append before a pause is resent after this long.
     pub append_timeout_ms: u64,
     /// Maximum entries per AppendEntries request.
     pub entries_per_append: u64,

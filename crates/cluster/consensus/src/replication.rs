@@ -51,9 +51,6 @@ const _: () = assert!(
 
 /// Size of the window above which a commit index does not wait for the append that carries it.
 const PIGGYBACK_BYTES_MAX: usize = 64 << 10;
-/// The append timeout grows by 1 ms for this many bytes in the window, which allows for a slow
-/// network and disk (about 16 MiB/s).
-const BYTES_PER_MS: usize = 16 << 10;
 /// Time after which an idle follower takes an append's predecessor for lost.
 const GAP_TIMEOUT: Duration = Duration::from_millis(50);
 /// Maximum time for which a follower holds an append, whatever its time to live.
@@ -170,13 +167,11 @@ where
         let (entries, bytes) = (entries.iter().map(Entry::id).collect(), body.len());
         self.window.push_back(Unacknowledged { sequence, prev, entries, bytes, is_pipelined });
         self.next_sequence += 1;
-        let window_bytes = self.window_bytes();
-        if window_bytes > PIGGYBACK_BYTES_MAX {
+        if self.window_bytes() > PIGGYBACK_BYTES_MAX {
             self.send_commit(request.leader_commit);
         }
         self.commit = self.commit.max(request.leader_commit);
-        let for_size = Duration::from_millis((window_bytes / BYTES_PER_MS) as u64);
-        let ttl = self.link.append_timeout + for_size;
+        let ttl = self.link.append_timeout;
         let call = self.link.call(Topic::Append, RPCTypes::AppendEntries, body, ttl);
         self.calls.push(Box::pin(async move {
             let decode = |answer| wire::decode_append_response(answer).map_err(malformed);

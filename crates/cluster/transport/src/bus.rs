@@ -13,8 +13,10 @@
 //! # Delivery guarantees
 //! - The sender's member number passed to a handler is authenticated.
 //! - A body arrives complete and unaltered, or not at all.
-//! - A call completes exactly once: with a response, or with an error no later than its time to
-//!   live (TTL). The peer may have handled a call that failed, so calls must be idempotent.
+//! - A call completes exactly once, with a response or with an error. The peer may have handled a
+//!   call that failed, so calls must be idempotent.
+//! - A call of the [control class](crate::mesh::TrafficClass) ends within its time to live (TTL).
+//!   Any other is a transfer, which continues for as long as bytes move.
 //! - One-way messages ([`Bus::send`], [`Bus::publish`]) are best effort. They are dropped if a
 //!   queue is full or the receiver is offline, may be reordered, and are never persisted.
 //! - Every queue is bounded.
@@ -152,7 +154,7 @@ pub enum BusError {
         /// A human-readable reason.
         why: String,
     },
-    /// No response arrived within the TTL.
+    /// No response arrived within the TTL, or a transfer stopped moving.
     #[error("the request timed out")]
     Timeout,
     /// The peer responded with an error.
@@ -187,7 +189,8 @@ impl From<Rejection> for BusError {
 
 /// Sends requests and messages to the ledger's members.
 pub trait Bus: Send + Sync {
-    /// Sends a request to a member and waits up to `ttl` for the response.
+    /// Sends a request to a member and waits up to `ttl` for the response. For a transfer, `ttl` is
+    /// the least time for which it may make no progress.
     fn call(
         &self,
         to: u16,
@@ -201,6 +204,12 @@ pub trait Bus: Send + Sync {
 
     /// Broadcasts a one-way message to all other members, on the same terms as `send`.
     fn publish(&self, topic: Topic, body: Bytes);
+
+    /// Returns whether log entries are on their way to a member over a link that needs long for
+    /// them. The log is then slow, but not stalled.
+    fn is_transferring_entries(&self) -> bool {
+        false
+    }
 }
 
 /// Receives requests and messages from a bus. Must not block, because it runs on the bus's tasks.

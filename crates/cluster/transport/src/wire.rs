@@ -9,6 +9,7 @@
 //! 4 message     topic u8 | body                            initiator
 //! 5 ping        id u64                                     initiator
 //! 6 pong        id u64                                     responder
+//! 7 received    bytes u64                                  either, except for the control class
 //! ```
 //!
 //! Integers are little-endian.
@@ -62,6 +63,8 @@ pub enum Item {
     Ping(u64),
     /// The reply to the ping with the same id.
     Pong(u64),
+    /// The number of bytes that have arrived on the connection since its handshake.
+    Received(u64),
 }
 
 impl Item {
@@ -84,7 +87,7 @@ impl Item {
             | Self::Response { body, .. }
             | Self::Message { body, .. } => body.len(),
             Self::Refusal { text, .. } => text.len(),
-            Self::Welcome | Self::Ping(_) | Self::Pong(_) => 0,
+            Self::Welcome | Self::Ping(_) | Self::Pong(_) | Self::Received(_) => 0,
         }
     }
 
@@ -128,6 +131,10 @@ impl Item {
                 begin(6, Some(id));
                 Bytes::new()
             }
+            Self::Received(bytes) => {
+                begin(7, Some(bytes));
+                Bytes::new()
+            }
         };
         (head, body)
     }
@@ -165,6 +172,7 @@ impl Item {
             },
             5 => Self::Ping(from.try_get_u64_le().map_err(wrong)?),
             6 => Self::Pong(from.try_get_u64_le().map_err(wrong)?),
+            7 => Self::Received(from.try_get_u64_le().map_err(wrong)?),
             _ => return Err(ConnectionError::Record),
         };
         if from.is_empty() { Ok(item) } else { Err(ConnectionError::Record) }
@@ -194,6 +202,7 @@ mod tests {
             (Item::Message { topic: 5, body }, "0405aabb"),
             (Item::Ping(9), "050900000000000000"),
             (Item::Pong(9), "060900000000000000"),
+            (Item::Received(9), "070900000000000000"),
         ];
         for (item, hex) in pinned {
             assert_eq!(hex::encode(bytes_of(&item)), hex);
@@ -216,7 +225,7 @@ mod tests {
         fn parsed_items_encode_to_the_same_bytes(input in prop::collection::vec(any::<u8>(), 0..40)) {
             let mut input = input;
             if let Some(kind) = input.first_mut() {
-                *kind %= 8;
+                *kind %= 9;
             }
             if let Ok(item) = Item::parse(Bytes::from(input.clone())) {
                 prop_assert_eq!(bytes_of(&item), input);

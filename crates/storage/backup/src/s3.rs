@@ -14,6 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The time after which an upload that the server does not acknowledge fails.
+#[cfg(target_os = "linux")]
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRIES_MAX: usize = 5;
 
 /// Returns a client of `bucket`, configured by the `AWS_*` environment variables.
@@ -41,6 +44,8 @@ impl HttpConnector for Connector {
         let mut tcp = connect::HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
+        #[cfg(target_os = "linux")]
+        tcp.set_tcp_user_timeout(Some(STALL_TIMEOUT));
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let schemes = HttpsConnectorBuilder::new().with_tls_config(tls);
         let allows_http = options.get_config_value(&ClientConfigKey::AllowHttp);

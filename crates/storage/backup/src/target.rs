@@ -2,9 +2,10 @@
 
 use crate::{BackupError, Damage, s3};
 use futures_util::TryStreamExt as _;
+use kanjo_runtime::backoff::transfer_time;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, PutMode};
+use object_store::{GetOptions, GetResult, ObjectStore, ObjectStoreExt as _, PutMode};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -13,9 +14,9 @@ use tokio::runtime::Runtime;
 
 /// Maximum size of an object. A segment is much smaller unless a single block is this large.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 512 << 20;
-/// Timeout of one operation, including its retries.
+/// Timeout of one operation, including its retries, besides the time that its bytes take.
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// Timeout of a read that a client may be waiting for.
+/// The same for a read that a client may be waiting for.
 const RANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The location of a backup.
@@ -105,11 +106,24 @@ impl Store {
             .map_err(|late| object_store::Error::Generic { store: "backup", source: late.into() })?
     }
 
+    /// Receives the body of a response, unless nothing arrives for `timeout`.
+    fn download(&self, timeout: Duration, found: GetResult) -> object_store::Result<Vec<u8>> {
+        // A file would be streamed in pieces of 8 KiB, each on another thread.
+        if matches!(found.payload, object_store::GetResultPayload::File(..)) {
+            return Ok(self.run_within(timeout, found.bytes())?.into());
+        }
+        let (mut pieces, mut bytes) = (found.into_stream(), Vec::new());
+        while let Some(piece) = self.run_within(timeout, pieces.try_next())? {
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(bytes)
+    }
+
     /// Reads an object that must exist.
     pub(crate) fn get(&self, name: &str) -> Result<Vec<u8>, BackupError> {
         match self.run(self.objects.get_opts(&self.path(name), GetOptions::default())) {
             Ok(found) if found.meta.size > OBJECT_BYTES_MAX => Err(Damage::TooLarge.of(name)),
-            Ok(found) => Ok(self.run(found.bytes())?.into()),
+            Ok(found) => Ok(self.download(TIMEOUT, found)?),
             Err(object_store::Error::NotFound { .. }) => Err(Damage::Missing.of(name)),
             Err(error) => Err(error.into()),
         }
@@ -128,8 +142,8 @@ impl Store {
         range: std::ops::Range<u64>,
     ) -> Result<Vec<u8>, BackupError> {
         let (path, options) = (self.path(name), GetOptions::default().with_range(Some(range)));
-        let read = async { self.objects.get_opts(&path, options).await?.bytes().await };
-        Ok(self.run_within(RANGE_TIMEOUT, read)?.into())
+        let found = self.run_within(RANGE_TIMEOUT, self.objects.get_opts(&path, options))?;
+        Ok(self.download(RANGE_TIMEOUT, found)?)
     }
 
     /// Returns whether an object exists, without reading it.
@@ -148,7 +162,8 @@ impl Store {
             return Err(Damage::TooLarge.of(name));
         }
         let (path, payload) = (self.path(name), bytes.to_vec().into());
-        match self.run(self.objects.put_opts(&path, payload, PutMode::Create.into())) {
+        let upload = self.objects.put_opts(&path, payload, PutMode::Create.into());
+        match self.run_within(TIMEOUT + transfer_time(bytes.len()), upload) {
             Ok(_) if self.get(name)? == bytes => Ok(true),
             Ok(_) => Err(Damage::Modified.of(name)),
             Err(object_store::Error::AlreadyExists { .. }) => Ok(false),

@@ -37,7 +37,7 @@ use std::time::{Duration, Instant};
 
 /// The end of `--help`.
 pub const HELP: &str = "Example:\n  kanjo drill regions\n  \
-    kanjo drill regions --delay 50ms --duration 30s --report regions.md\n\n\
+    kanjo drill regions --delay 50ms --bandwidth 5 --duration 30s --report regions.md\n\n\
     Runs two executors in Tokyo, two in Hokkaido and a witness in a third site, in network\n\
     namespaces. Clients pay in both regions while each site in turn is silently cut off. Every\n\
     acknowledgement is then checked against every executor. Needs unshare, nsenter, ip, user\n\
@@ -84,6 +84,10 @@ pub struct RegionsArgs {
     /// One-way delay between any two sites.
     #[arg(long, value_name = "DURATION", default_value = "20ms", value_parser = parse_duration)]
     delay: Duration,
+    /// The most that a site sends to the others together, in Mbit/s.
+    #[arg(long, value_name = "MBIT", default_value_t = 1_000,
+        value_parser = clap::value_parser!(u32).range(1..))]
+    bandwidth: u32,
     /// Time for which latency is measured, before the first cut and during each.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     duration: Duration,
@@ -111,7 +115,7 @@ pub fn run(ctx: &Context, args: &RegionsArgs) -> CliResult {
     let shutdown = ShutdownSignal::listen(false)?;
     // Dropped in reverse order, also after an error: the members stop before their data goes.
     let temporary = tempfile::tempdir().map_err(|error| CliError::new("file", error))?;
-    let network = Network::start(args.delay).map_err(unsupported)?;
+    let network = Network::start(args.delay, args.bandwidth).map_err(unsupported)?;
     let dir = temporary.path();
     note("Starting five members in three sites");
     let (mut cluster, genesis) = start_cluster(dir, &network)?;
@@ -264,6 +268,7 @@ impl Drill<'_> {
         let cuts = [leader, 1 - leader, WITNESS_SITE].into_iter().map(|site| self.cut(site));
         Ok(Report {
             delay: self.args.delay,
+            mbit_per_s: self.args.bandwidth,
             leader: site_name(leader),
             alone,
             finality: finality.into(),

@@ -1,4 +1,5 @@
-//! Wide-area network emulation: a router between TUN devices that delays and drops IP packets.
+//! Wide-area network emulation: a router between TUN devices that limits, delays and drops
+//! IP packets.
 //!
 //! ```text
 //!  site S: a namespace with members at 10.44.S.1, .2 ──TUN──┐
@@ -27,6 +28,8 @@ pub const SITES: u8 = 3;
 const CLIENT_HOST: u8 = 100;
 /// Capacity of the delay line, in packets. It drops the excess, as a router does.
 const QUEUE_MAX: usize = 16_384;
+/// The longest wait for a site's link to become free. A packet that would wait longer is dropped.
+const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// The default MTU of a TUN device, in bytes.
 const PACKET_BYTES_MAX: usize = 1_500;
 /// The value of [`Router::cut`] while all sites are connected.
@@ -55,9 +58,10 @@ struct Router {
 type Delayed = (Instant, Vec<u8>);
 
 impl Network {
-    /// Creates the sites, `delay` apart in each direction. This process must be in a network
-    /// namespace of its own. The router's threads run until it exits.
-    pub fn start(delay: Duration) -> io::Result<Self> {
+    /// Creates the sites, `delay` apart in each direction. Each sends at most `mbit_per_s` to the
+    /// others together. This process must be in a network namespace of its own. The router's
+    /// threads run until it exits.
+    pub fn start(delay: Duration, mbit_per_s: u32) -> io::Result<Self> {
         let (mut sites, mut devices) = (Vec::new(), Vec::new());
         let clients = Iface::without_packet_info("clients", Mode::Tun)?;
         let configure = |script: &str| run_script(Command::new("sh"), script);
@@ -75,18 +79,17 @@ impl Network {
         }
         devices.push(clients);
         let router = Arc::new(Router { devices, cut: NO_CUT.into(), dropped: 0.into() });
-        let (line, delayed) = sync_channel::<Delayed>(QUEUE_MAX);
         for device in 0..router.devices.len() {
-            let (router, line) = (router.clone(), line.clone());
-            std::thread::spawn(move || router.receive(device, delay, &line));
+            let (line, delayed) = sync_channel::<Delayed>(QUEUE_MAX);
+            let (near_end, far_end) = (router.clone(), router.clone());
+            std::thread::spawn(move || near_end.receive(device, delay, mbit_per_s, &line));
+            std::thread::spawn(move || {
+                for (due, packet) in delayed {
+                    std::thread::sleep(due.saturating_duration_since(Instant::now()));
+                    far_end.deliver(&packet);
+                }
+            });
         }
-        let far_end = router.clone();
-        std::thread::spawn(move || {
-            for (due, packet) in delayed {
-                std::thread::sleep(due.saturating_duration_since(Instant::now()));
-                far_end.deliver(&packet);
-            }
-        });
         Ok(Self { sites, router })
     }
 
@@ -110,15 +113,20 @@ fn route(packet: &[u8]) -> Option<(u8, u8, u8)> {
 }
 
 impl Router {
-    fn receive(&self, device: usize, delay: Duration, line: &SyncSender<Delayed>) {
+    fn receive(&self, device: usize, delay: Duration, mbit_per_s: u32, line: &SyncSender<Delayed>) {
         let Some(device) = self.devices.get(device) else { return };
         let mut buffer = [0; PACKET_BYTES_MAX];
+        let mut free_at = Instant::now();
         // Reading fails once the device's namespace is gone.
         while let Some(packet) = device.recv(&mut buffer).ok().and_then(|len| buffer.get(..len)) {
             match route(packet) {
                 Some((from, to, _)) if from == to => self.deliver(packet),
-                Some(_) => drop(line.try_send((Instant::now() + delay, packet.to_vec()))),
-                None => {}
+                Some(_) if free_at < Instant::now() + BUFFER_TIME => {
+                    let sending = Duration::from_micros(8 * packet.len() as u64) / mbit_per_s;
+                    free_at = free_at.max(Instant::now()) + sending;
+                    drop(line.try_send((free_at + delay, packet.to_vec())));
+                }
+                Some(_) | None => {}
             }
         }
     }

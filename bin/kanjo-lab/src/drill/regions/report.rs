@@ -61,6 +61,7 @@ pub struct Cut {
 /// The result of the drill.
 pub struct Report {
     pub delay: Duration,
+    pub mbit_per_s: u32,
     /// The region of the leader before the first cut.
     pub leader: &'static str,
     /// Latency in the leader's region before the load starts.
@@ -101,7 +102,7 @@ impl DrillReport for Report {
         json!({
             "ok": self.passed(), "delay_ms": ms(self.delay), "leader": self.leader,
             "finality": Value::Object(finality.collect()), "cuts": self.cuts,
-            "one_way_delays": delays,
+            "one_way_delays": delays, "bandwidth_mbit_per_s": self.mbit_per_s,
             "acknowledged": self.acknowledged, "lost": self.findings.lost.len(),
             "duplicated": self.findings.duplicated.len(),
             "refused_but_recorded": self.findings.refused_but_recorded.len(),
@@ -112,6 +113,7 @@ impl DrillReport for Report {
     fn summary(&self) -> Section {
         let mut summary = Section::new("Regions drill")
             .fact("delay", format!("{} ms between sites, one way", ms(self.delay)))
+            .fact("bandwidth", format!("{} Mbit/s from each site", self.mbit_per_s))
             .fact("leader", format!("in {}", self.leader));
         for (region, latency) in &self.finality {
             summary = summary.fact(format!("finality in {region}"), latency.text());

@@ -27,6 +27,7 @@ use kanjo_api::{Alert, CONNECTION_HEADER, PAGE_MAX, SUBMIT_BYTES_MAX};
 use kanjo_auth::Principal;
 use kanjo_auth::routes::ETHEREUM_PATH;
 use kanjo_limits::{Caller, ClientId, Lease, LimitError, Limiter, Permit, Reason, RequestKind};
+use kanjo_runtime::backoff::transfer_time;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -34,8 +35,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
+use tokio::time::timeout_at;
 
-/// Timeout for receiving a request body.
+/// The time for which a request body may stall. Bytes that arrive earn it back.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a refusal is held back.
 const REFUSAL_DELAY: Duration = Duration::from_millis(200);
@@ -246,41 +248,41 @@ pub async fn read_submission(
     } else if declared > bytes_max {
         return Err(Box::pin(refuse(too_large(), body.into_data_stream())).await);
     }
-    let read = async {
-        let mut bytes = Vec::new();
-        let mut permit = None;
-        let mut chunks = body.into_data_stream();
-        let mut charged = 0;
-        while let Some(chunk) = chunks.next().await {
-            let chunk = chunk
-                .map_err(|it| ApiError::bad_request(it.to_string(), "request").into_response())?;
-            let length = bytes.len() + chunk.len();
-            if length > bytes_max {
-                return Err(too_large().into_response());
-            }
-            if length > charged {
-                let is_trusted = length > TRUSTED_BODY_BYTES;
-                let needed = if is_trusted { length.max(declared) } else { length };
-                if let Err(error) = caller.take_body(&mut permit, needed - charged) {
-                    drop((bytes, permit));
-                    return Err(Box::pin(refuse(error, chunks)).await);
-                }
-                charged = needed;
-                if needed > bytes.capacity() {
-                    let capacity = needed.max(2 * bytes.capacity()).min(bytes_max);
-                    bytes.reserve_exact(capacity - bytes.len());
-                }
-            }
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok((Bytes::from(bytes), permit))
-    };
-    let Ok(read) = tokio::time::timeout(BODY_TIMEOUT, read).await else {
-        let message = "The request took more than 30 seconds to arrive; nothing was submitted.";
+    let too_slow = |_| {
+        let message = "The request stalled for 30 seconds; nothing was submitted.";
         let error = ApiError::new(StatusCode::REQUEST_TIMEOUT, "request_timeout", message);
-        return Err(error.field("request").into_response());
+        error.field("request").into_response()
     };
-    read
+    let latest = || tokio::time::Instant::now() + BODY_TIMEOUT;
+    let mut deadline = latest();
+    let mut bytes = Vec::new();
+    let mut permit = None;
+    let mut chunks = body.into_data_stream();
+    let mut charged = 0;
+    while let Some(chunk) = timeout_at(deadline, chunks.next()).await.map_err(too_slow)? {
+        let chunk =
+            chunk.map_err(|it| ApiError::bad_request(it.to_string(), "request").into_response())?;
+        deadline = latest().min(deadline + transfer_time(chunk.len()));
+        let length = bytes.len() + chunk.len();
+        if length > bytes_max {
+            return Err(too_large().into_response());
+        }
+        if length > charged {
+            let is_trusted = length > TRUSTED_BODY_BYTES;
+            let needed = if is_trusted { length.max(declared) } else { length };
+            if let Err(error) = caller.take_body(&mut permit, needed - charged) {
+                drop((bytes, permit));
+                return Err(Box::pin(refuse(error, chunks)).await);
+            }
+            charged = needed;
+            if needed > bytes.capacity() {
+                let capacity = needed.max(2 * bytes.capacity()).min(bytes_max);
+                bytes.reserve_exact(capacity - bytes.len());
+            }
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok((Bytes::from(bytes), permit))
 }
 
 /// Returns a server's current alerts for `GET /v1/alerts`.

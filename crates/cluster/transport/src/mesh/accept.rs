@@ -183,11 +183,16 @@ async fn run(
     let (queue, receiver) = Queue::new(&shared.limits);
     queue.push_wait(Item::Welcome).await;
     let (from, to) = stream.into_split();
-    let wires = ConnectionIo::new(
-        &shared.counters,
-        (&peer.bytes_in, &peer.bytes_out),
-        shared.limits.idle_timeout * 2,
-    );
+    let wires = ConnectionIo {
+        counters: &shared.counters,
+        bytes_in: &peer.bytes_in,
+        bytes_out: &peer.bytes_out,
+        queue: &queue,
+        progress: &super::connection::Progress::default(),
+        class,
+        is_paced: class == TrafficClass::Bulk,
+        idle_timeout: shared.limits.idle_timeout * 2,
+    };
     let Session { encryptor: sealer, decryptor: mut opener } = session;
     opener.set_message_max(class.message_max());
     let mut dispatcher = Dispatcher {
@@ -200,7 +205,7 @@ async fn run(
     };
     let ended = tokio::select! {
         ended = wires.read(from, opener, |item| dispatcher.dispatch(item)) => ended,
-        ended = wires.write(to, sealer, &queue, receiver) => ended,
+        ended = wires.write(to, sealer, receiver) => ended,
     };
     ended.err().unwrap_or(ConnectionError::Closed)
 }
@@ -243,7 +248,11 @@ impl Dispatcher {
                 // If the queue is full, the queued traffic already proves liveness.
                 let _ = self.queue.push(Item::Pong(id), None);
             }
-            Item::Welcome | Item::Response { .. } | Item::Refusal { .. } | Item::Pong(_) => {
+            Item::Welcome
+            | Item::Response { .. }
+            | Item::Refusal { .. }
+            | Item::Pong(_)
+            | Item::Received(_) => {
                 return Err(ConnectionError::Record);
             }
         }
@@ -273,6 +282,7 @@ impl Dispatcher {
         let response = self.shared.handler.call(self.from, topic, body);
         let (shared, queue, body_max) =
             (Arc::clone(&self.shared), self.queue.clone(), self.class.body_max());
+        let is_transfer = self.class != TrafficClass::Control;
         self.calls.spawn(async move {
             let _held = held;
             let item = match timeout(ttl, response).await {
@@ -283,7 +293,11 @@ impl Dispatcher {
                 Ok(Err(rejection)) => Item::refusal(id, rejection.to_string()),
                 Err(_) => {
                     shared.counters.expired.increment();
-                    return;
+                    if !is_transfer {
+                        return;
+                    }
+                    // The caller would wait for as long as other transfers move.
+                    Item::refusal(id, "the request took too long".to_owned())
                 }
             };
             queue.push_wait(item).await;

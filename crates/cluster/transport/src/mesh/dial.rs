@@ -1,14 +1,13 @@
 //! Outbound connections: one task per member and traffic class keeps a connection open and
 //! reconnects with exponential backoff.
 
-use super::connection::{ConnectionIo, Queue, configure_socket};
-use super::counters::Counter;
+use super::connection::{self, ConnectionIo, Queue, configure_socket};
 use super::{PeerState, Shared, TrafficClass};
 use crate::bus::BusError;
 use crate::session::{CompletedHandshake, ConnectionError, Handshake, Progress, Session};
 use crate::wire::Item;
 use bytes::Bytes;
-use kanjo_runtime::backoff::Backoff;
+use kanjo_runtime::backoff::{Backoff, jitter};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -55,6 +54,7 @@ impl Lane {
 /// An established outbound connection.
 pub(super) struct Connection {
     pub(super) queue: Queue,
+    pub(super) progress: connection::Progress,
     /// In-flight calls by id; `None` once the connection is closed.
     pending: Mutex<Option<HashMap<u64, oneshot::Sender<CallResult>>>>,
     next_id: AtomicU64,
@@ -70,8 +70,10 @@ pub(super) enum CallStartError {
 
 /// An in-flight call, which is deregistered on drop.
 pub(super) struct PendingCall {
-    live: Arc<Connection>,
+    pub(super) live: Arc<Connection>,
     pub(super) id: u64,
+    /// Lets the queue tell whether the call still exists.
+    pub(super) token: Arc<()>,
 }
 
 impl Drop for PendingCall {
@@ -85,7 +87,8 @@ impl Drop for PendingCall {
 impl Connection {
     fn new(queue: Queue) -> Self {
         let pending = Mutex::new(Some(HashMap::new()));
-        Self { queue, pending, next_id: AtomicU64::new(0), ping: Mutex::new(None) }
+        let progress = connection::Progress::default();
+        Self { queue, progress, pending, next_id: AtomicU64::new(0), ping: Mutex::new(None) }
     }
 
     pub(super) fn begin(
@@ -100,7 +103,7 @@ impl Connection {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
         open.insert(id, sender);
-        Ok((PendingCall { live: Arc::clone(self), id }, receiver))
+        Ok((PendingCall { live: Arc::clone(self), id, token: Arc::default() }, receiver))
     }
 
     fn finish(&self, id: u64, answer: CallResult) {
@@ -125,7 +128,11 @@ impl Connection {
                     round_trip(at.elapsed());
                 }
             }
-            Item::Welcome | Item::Request { .. } | Item::Message { .. } | Item::Ping(_) => {
+            Item::Welcome
+            | Item::Request { .. }
+            | Item::Message { .. }
+            | Item::Ping(_)
+            | Item::Received(_) => {
                 return Err(ConnectionError::Record);
             }
         }
@@ -195,14 +202,6 @@ pub(super) async fn maintain(shared: Arc<Shared>, peer: Arc<PeerState>, lane: Ar
         tokio::time::sleep(jitter(BACKOFF_MIN)).await;
         let _ = timeout(jitter(backoff.next_delay()), lane.wake.notified()).await;
     }
-}
-
-/// Returns a random duration between 50% and 100% of the given one.
-fn jitter(delay: Duration) -> Duration {
-    let mut byte = [0u8; 1];
-    // Without randomness the delay is the minimum, which is harmless.
-    let _ = getrandom::fill(&mut byte);
-    delay / 2 + delay * u32::from(byte[0]) / 512
 }
 
 async fn connect(
@@ -294,8 +293,16 @@ async fn run(
     let guard = LaneGuard::new(lane, queue);
     let live = &guard.live;
     let (from, to) = stream.into_split();
-    let bytes: (&Counter, &Counter) = (&peer.bytes_in, &peer.bytes_out);
-    let wires = ConnectionIo::new(&shared.counters, bytes, shared.limits.idle_timeout);
+    let wires = ConnectionIo {
+        counters: &shared.counters,
+        bytes_in: &peer.bytes_in,
+        bytes_out: &peer.bytes_out,
+        queue: &live.queue,
+        progress: &live.progress,
+        class: lane.class,
+        is_paced: lane.class == TrafficClass::Append,
+        idle_timeout: shared.limits.idle_timeout,
+    };
     let Session { encryptor: sealer, decryptor: mut opener } = session;
     opener.set_message_max(lane.class.message_max());
     let measured = |round_trip: Duration| {
@@ -305,7 +312,7 @@ async fn run(
     };
     let ended = tokio::select! {
         ended = wires.read(from, opener, |item| live.dispatch(item, measured)) => ended,
-        ended = wires.write(to, sealer, &live.queue, receiver) => ended,
+        ended = wires.write(to, sealer, receiver) => ended,
         () = live.ping_loop(shared.limits.ping_interval, shared.limits.idle_timeout) => Ok(()),
     };
     ended.err().unwrap_or(ConnectionError::Closed)

@@ -14,6 +14,9 @@
 //! connection to avoid head-of-line blocking: bulk transfers never delay heartbeats, and log
 //! entries never delay votes.
 //!
+//! A call outside the control class is a transfer. It has no deadline, because the speed of the
+//! link is unknown: it fails once no bytes have moved on its connection for the idle timeout.
+//!
 //! # Invariants
 //! - The handler is called only for members, with the number that belongs to the authenticated key.
 //! - All resources are bounded: in-flight handshakes, inbound connections (one per member and
@@ -25,6 +28,7 @@ mod accept;
 mod connection;
 mod counters;
 mod dial;
+mod window;
 
 pub use counters::{MetricsSnapshot, TopicSnapshot};
 
@@ -35,6 +39,7 @@ use crate::session::{ConnectionError, Identity, PURPOSE_MESH};
 use crate::wire::{HEAD_MAX, Item};
 use accept::InboundConnections;
 use bytes::Bytes;
+use connection::Expiry;
 use counters::{Counter, Counters};
 use dial::{CallStartError, Lane};
 use parking_lot::{Mutex, RwLock};
@@ -46,12 +51,19 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::{AbortHandle, JoinHandle};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout};
 
 const READ_BYTES: usize = 256 << 10;
 const WRITE_BYTES: usize = 256 << 10;
 const CONTROL_MAX: usize = 4 << 20;
 const LISTEN_BACKLOG: i32 = 4_096;
+/// Bounds a transfer from a peer that keeps sending, but never responds. The largest message takes
+/// this long at less than 1 Mbit/s.
+const TRANSFER_MAX: Duration = Duration::from_secs(600);
+/// A longer TTL is cut to this.
+const TTL_MAX: Duration = Duration::from_secs(86_400);
+/// The time from which a message counts as [slow](Bus::is_transferring_entries) to write.
+const SLOW_WRITE: Duration = Duration::from_millis(250);
 
 /// A traffic class, which selects the connection that a topic uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -450,7 +462,7 @@ impl Mesh {
         to: u16,
         topic: Topic,
         body: Bytes,
-        deadline: Instant,
+        ttl: Duration,
     ) -> Result<(dial::PendingCall, tokio::sync::oneshot::Receiver<dial::CallResult>), BusError>
     {
         let class = TrafficClass::of(topic);
@@ -466,9 +478,16 @@ impl Mesh {
                 CallStartError::Closed => unreachable("the connection broke".to_owned()),
                 CallStartError::TooMany => unreachable("too many calls in flight".to_owned()),
             })?;
-        let request = Item::Request { id: pending.id, topic: topic.number(), ttl_ms: 0, body };
+        let ttl_ms = u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX);
+        let request = Item::Request { id: pending.id, topic: topic.number(), ttl_ms, body };
+        let expiry = match class {
+            TrafficClass::Control => Expiry::At(Instant::now() + ttl),
+            TrafficClass::Append | TrafficClass::Bulk => {
+                Expiry::With(Arc::downgrade(&pending.token))
+            }
+        };
         live.queue
-            .push(request, Some(deadline))
+            .push(request, Some(expiry))
             .map_err(|_| unreachable("the queue is full".to_owned()))?;
         Ok((pending, receiver))
     }
@@ -486,6 +505,26 @@ impl Mesh {
     }
 }
 
+/// Waits for a response until `ttl` after `began`, or for a transfer until it has not moved for
+/// that long.
+async fn await_response(
+    call: dial::PendingCall,
+    mut response: tokio::sync::oneshot::Receiver<dial::CallResult>,
+    began: Instant,
+    ttl: Duration,
+    is_transfer: bool,
+) -> Option<dial::CallResult> {
+    let mut wait = ttl.saturating_sub(began.elapsed());
+    loop {
+        let has_moved = call.live.progress.watch();
+        match timeout(wait, &mut response).await {
+            Ok(response) => return response.ok(),
+            Err(_) if is_transfer && has_moved() && began.elapsed() < TRANSFER_MAX => wait = ttl,
+            Err(_) => return Some(Err(BusError::Timeout)),
+        }
+    }
+}
+
 impl Bus for Mesh {
     fn call(
         &self,
@@ -495,21 +534,19 @@ impl Bus for Mesh {
         ttl: Duration,
     ) -> BoxFuture<'static, Result<Bytes, BusError>> {
         self.shared.counters.topic(topic).called.increment();
-        let now = Instant::now();
-        let deadline = now.checked_add(ttl).unwrap_or(now + Duration::from_secs(86_400));
-        let begun = self.begin_call(to, topic, body, deadline);
+        let is_transfer = TrafficClass::of(topic) != TrafficClass::Control;
+        let ttl_min = if is_transfer { self.shared.limits.idle_timeout } else { Duration::ZERO };
+        let (began, ttl) = (Instant::now(), ttl.max(ttl_min).min(TTL_MAX));
+        let begun = self.begin_call(to, topic, body, ttl);
         let shared = Arc::clone(&self.shared);
         Box::pin(async move {
             let answer = match begun {
                 Err(error) => Err(error),
-                Ok((_pending, receiver)) => match timeout_at(deadline, receiver).await {
-                    Ok(Ok(answer)) => answer,
-                    Ok(Err(_)) => {
-                        let why = "the connection broke during the call".to_owned();
-                        Err(BusError::Unreachable { to, why })
-                    }
-                    Err(_) => Err(BusError::Timeout),
-                },
+                Ok((call, response)) => {
+                    let response = await_response(call, response, began, ttl, is_transfer).await;
+                    let why = || "the connection broke during the call".to_owned();
+                    response.unwrap_or_else(|| Err(BusError::Unreachable { to, why: why() }))
+                }
             };
             match &answer {
                 Err(BusError::Unreachable { .. }) => shared.counters.unreachable.increment(),
@@ -535,6 +572,12 @@ impl Bus for Mesh {
         for peer in peers {
             self.send_to(&peer, topic, body.clone());
         }
+    }
+
+    fn is_transferring_entries(&self) -> bool {
+        let peers = self.shared.peers.read();
+        let lanes = peers.by_number.values().map(|peer| peer.lane(TrafficClass::Append));
+        lanes.filter_map(|lane| lane.connection()).any(|it| it.progress.writing_for() > SLOW_WRITE)
     }
 }
 

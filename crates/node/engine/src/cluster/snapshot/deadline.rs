@@ -1,22 +1,20 @@
-//! The deadline of a snapshot transfer: a token bucket of waiting time, which the peer's bytes
-//! refill.
+//! When a snapshot transfer makes way for another peer: a token bucket of waiting time, which the
+//! peer's bytes refill. It is consulted between pages, so what has arrived is kept.
 //!
-//! A first attempt demands a fast link, so that a slow or silent peer soon makes way for another.
-//! Each timeout halves the throughput that is required of that peer, so that a transfer still
-//! succeeds if all peers are slow.
+//! Each time that a peer has made way halves the throughput that is required of it, so that a
+//! transfer still succeeds if all peers are slow.
 //!
 //! # Invariants
-//! - The bucket has a capacity, so a peer that was fast cannot be silent for longer afterwards.
+//! - The bucket has a capacity, so a peer that was fast cannot be slow for longer afterwards.
 
 use std::time::Duration;
 
-/// The capacity of the bucket at a first attempt, and its upper bound.
+/// The capacity of the bucket at a first attempt.
 const CAPACITY_FIRST: Duration = Duration::from_secs(5);
-const CAPACITY_MAX: Duration = Duration::from_secs(120);
-/// The throughput that keeps the bucket full at a first attempt.
-const BYTES_PER_S_FIRST: u32 = 4 << 20;
-/// The number of timeouts after which the required throughput stops halving, at 64 KiB/s.
-const HALVINGS_MAX: u32 = 6;
+/// The throughput that keeps the bucket full at a first attempt, about 2 Mbit/s.
+const BYTES_PER_S_FIRST: u32 = 256 << 10;
+/// The number of timeouts after which the required throughput stops halving, at 16 KiB/s.
+const HALVINGS_MAX: u32 = 4;
 
 /// The time for which one attempt may still wait for its peer.
 pub(super) struct TransferDeadline {
@@ -29,11 +27,12 @@ impl TransferDeadline {
     /// Starts an attempt with a peer that has been too slow `timeouts` times.
     pub(super) fn new(timeouts: u32) -> Self {
         let factor = 1 << timeouts.min(HALVINGS_MAX);
-        let capacity = CAPACITY_MAX.min(CAPACITY_FIRST * factor);
+        let capacity = CAPACITY_FIRST * factor;
         Self { left: capacity, capacity, bytes_per_s: BYTES_PER_S_FIRST / factor }
     }
 
-    /// Returns the timeout of the next request, or `None` if the attempt is over.
+    /// Returns for how long the next request may make no progress, or `None` if the attempt is
+    /// over.
     pub(super) fn timeout(&self) -> Option<Duration> {
         Some(self.left).filter(|left| !left.is_zero())
     }
@@ -60,8 +59,9 @@ mod tests {
 
     #[test]
     fn a_slow_peer_makes_way_at_first_and_is_accepted_after_more_timeouts() {
-        let endures = |timeouts| endures_s(&mut TransferDeadline::new(timeouts), 300 << 10);
-        assert_eq!([0, 1, 4].map(endures), [5, 11, 3_600]);
+        let endures = |timeouts| endures_s(&mut TransferDeadline::new(timeouts), 64 << 10);
+        assert_eq!([0, 1, 2].map(endures), [6, 19, 3_600]);
+        assert_eq!(endures_s(&mut TransferDeadline::new(0), 5_000_000 / 8), 3_600, "5 Mbit/s");
     }
 
     #[test]
@@ -73,6 +73,6 @@ mod tests {
 
     #[test]
     fn a_trickle_is_never_accepted() {
-        assert_eq!(endures_s(&mut TransferDeadline::new(u32::MAX), 100), 120);
+        assert_eq!(endures_s(&mut TransferDeadline::new(u32::MAX), 100), 80);
     }
 }
