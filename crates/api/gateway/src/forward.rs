@@ -17,6 +17,7 @@ use kanjo_auth::{AuthError, Gate, ON_BEHALF_OF_HEADER, Principal};
 use kanjo_http::ApiError;
 use kanjo_http::submission_stream::Answer;
 use kanjo_limits::Caller;
+use kanjo_runtime::backoff::transfer_time;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::RefusalError;
@@ -42,7 +43,8 @@ const STALE_LEADER_CHECKS_MAX: u32 = 4;
 /// Options for forwarding submissions to the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForwardOptions {
-    /// Time limit for one submission, from its arrival to its response, including all retries.
+    /// Time limit for one submission, from its arrival to its response, including all retries. A
+    /// large one has more, for its way over slow links.
     pub deadline: Duration,
     /// Marks requests as forwarded by a node, so that the receiver does not forward them again.
     pub is_node: bool,
@@ -153,7 +155,9 @@ impl Forwarder {
             forwarder: self,
             client: (client.on_behalf_of(), caller.connection()),
             transactions: &transactions,
-            deadline: Instant::now() + self.options.deadline,
+            deadline: Instant::now()
+                + self.options.deadline
+                + transfer_time(transactions.frames.len()),
             latest: None,
             last_target: None,
         };

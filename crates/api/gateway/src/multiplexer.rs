@@ -48,6 +48,23 @@ pub(crate) enum Undelivered {
 }
 
 type Waiter = oneshot::Sender<Result<Answer, Undelivered>>;
+type Answered = oneshot::Receiver<Result<Answer, Undelivered>>;
+
+/// A submission that its client waits for. Dropping this before the answer cancels it.
+struct Awaited<'a> {
+    stream: &'a Stream,
+    id: u64,
+}
+
+impl Drop for Awaited<'_> {
+    fn drop(&mut self) {
+        let state = &mut *self.stream.state.lock();
+        if state.phase == Phase::Open && state.waiters.contains_key(&self.id) {
+            wire::append(&ToNode::Cancel(self.id), &mut state.queued);
+            self.stream.has_news.notify_one();
+        }
+    }
+}
 
 /// The stream to the node that was last asked for. Dropping this ends it.
 pub(crate) struct Multiplexer {
@@ -125,8 +142,11 @@ impl Multiplexer {
             return Err(Undelivered::Unsent);
         }
         let (client, frames) = (client.as_bytes().to_vec(), frames.to_vec());
-        let answered = self.stream_to(node).queue(Submit { id: 0, connection, client, frames });
-        answered.ok_or(Undelivered::Unsent)?.await.unwrap_or(Err(Undelivered::Lost))
+        let stream = self.stream_to(node);
+        let queued = stream.queue(Submit { id: 0, connection, client, frames });
+        let (id, answered) = queued.ok_or(Undelivered::Unsent)?;
+        let _awaited = Awaited { stream: &stream, id };
+        answered.await.unwrap_or(Err(Undelivered::Lost))
     }
 
     fn stream_to(&self, node: &Arc<str>) -> Arc<Stream> {
@@ -162,7 +182,7 @@ impl Drop for Multiplexer {
 
 impl Stream {
     /// Gives a submission its id and queues it. Returns `None` if the stream cannot take it.
-    fn queue(&self, submit: Submit) -> Option<oneshot::Receiver<Result<Answer, Undelivered>>> {
+    fn queue(&self, submit: Submit) -> Option<(u64, Answered)> {
         let state = &mut *self.state.lock();
         let message = ToNode::Submit(Submit { id: state.next_id, ..submit });
         if !matches!(state.phase, Phase::Open | Phase::Opening { is_retry: false })
@@ -184,7 +204,7 @@ impl Stream {
             self.has_news.notify_one();
         }
         wire::append(&message, &mut state.queued);
-        Some(answered)
+        Some((state.next_id - 1, answered))
     }
 
     /// Ends the request's body, and gives back the submissions that are still queued.

@@ -70,7 +70,8 @@ fn respond(service: &impl Monitored, path: &str) -> Response {
 pub fn start(listener: TcpListener, service: impl Monitored) -> io::Result<HttpService> {
     let router = Router::new().fallback(move |uri: Uri| ready(respond(&service, uri.path())));
     let limits = Limits { connections: CONNECTIONS_MAX, streams: 0, ..Limits::default() };
-    HttpService::spawn("kanjo-monitor", listener, router.into(), None, Limiter::new(limits))
+    let access = crate::server::Access::Open(None, Default::default());
+    HttpService::spawn("kanjo-monitor", listener, router.into(), access, Limiter::new(limits))
 }
 
 #[cfg(test)]

@@ -38,6 +38,8 @@ pub enum ToNode {
     Heartbeat,
     /// A client's submission.
     Submit(Submit),
+    /// The client of the submission with this id has gone. The node still answers it.
+    Cancel(u64),
 }
 
 /// One client's request.

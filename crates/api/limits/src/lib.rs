@@ -1,6 +1,6 @@
 //! Overload protection for the node, the gateway, the peer port and the SQL server.
 //!
-//! Every resource that a stranger can reach is shared between [clients](ClientId) in one of four
+//! Every resource that a stranger can reach is shared between [clients](ClientId) in one of five
 //! ways:
 //!
 //! | resource | mechanism | when it runs out |
@@ -8,6 +8,7 @@
 //! | CPU time, disk reads | [`FairQueue`], [`FairSemaphore`] | Requests wait, heavy ones longest. |
 //! | connections, unread responses | [`Pool`] | The largest holder loses its idlest entry. |
 //! | streams, bodies, transactions | [`Quota`] | Requests are refused, large ones first. |
+//! | work in flight | [`ThroughputWindow`] | Requests wait briefly, and are then refused. |
 //! | request rate, failed attempts | a leaky bucket | Requests are refused for a while. |
 //!
 //! A [`Limiter`] combines them for one HTTP server, and raises [`Alerts`] on repeated refusals.
@@ -31,6 +32,7 @@ mod quota;
 mod recent;
 mod reputation;
 mod settings;
+mod throughput;
 
 pub use alerts::{Alert, Alerts, Reason};
 pub use client::{ClientId, PerClass};
@@ -43,3 +45,4 @@ pub use quota::{Permit, Quota, QuotaError};
 pub use recent::RecentMap;
 pub use reputation::{Sharing, Trust};
 pub use settings::{Limits, SettingError, raise_descriptor_limit};
+pub use throughput::{Admitted, Throttle, ThroughputWindow, WAIT_MAX, WAITED_TOO_LONG};

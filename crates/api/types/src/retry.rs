@@ -395,6 +395,7 @@ pub fn is_permanent_refusal(refusal: Refusal) -> bool {
         | Refusal::BadSignature
         | Refusal::SignerSuspended
         | Refusal::GrowthBudgetExceeded
+        | Refusal::TooFewVoters
         | Refusal::LogBudgetExceeded
         | Refusal::EvidenceTooLarge
         | Refusal::Overloaded

@@ -15,7 +15,7 @@ use kanjo_gateway::{Transactions, client_of, read_transactions};
 use kanjo_http::ApiError;
 use kanjo_http::QueryRules;
 use kanjo_http::server::Streamed;
-use kanjo_limits::{Permit, Reason};
+use kanjo_limits::{Permit, Reason, WAITED_TOO_LONG};
 use kanjo_node_data::health::Health;
 use kanjo_node_engine::pipeline::submission::Submission;
 use kanjo_types::outcome::Refusal;
@@ -138,11 +138,14 @@ async fn run(
     permit: Option<Permit>,
 ) -> Result<Vec<SubmitOutcome>, ApiError> {
     let caller = caller();
+    if api.pipeline.admission.shedder.refuses(caller.client(), raws.len()) {
+        return Err(WAITED_TOO_LONG.into());
+    }
     let permits = permit.into_iter().chain([caller.take_transactions(raws.len())?]).collect();
     check_conditions(api, client, &raws).await?;
     let is_customer = !client.viewer().reads_ledger();
     let (submission, outcomes) = Submission::new(caller, is_customer, &raws, permits);
-    let _in_flight = api
+    let in_flight = api
         .pipeline
         .admission
         .submit(submission, raws.clone())
@@ -154,6 +157,7 @@ async fn run(
         biased;
         outcomes = outcomes => outcomes.map_err(|_| ApiError::stopped()),
         _ = failed => Err(ApiError::stopped()),
+        () = in_flight.shed() => Err(WAITED_TOO_LONG.into()),
         () = leadership_lost(api) => Err(ApiError::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "outcome_unknown",

@@ -22,8 +22,10 @@ use futures_util::future::{BoxFuture, Fuse, FusedFuture as _, FutureExt as _};
 use kanjo_api::{BINARY_MEDIA_TYPE, CONNECTION_HEADER};
 use kanjo_auth::{ON_BEHALF_OF_HEADER, Peer};
 use kanjo_limits::{Caller, Permit};
+use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 /// Size at which the answers that are ready are sent without adding more.
@@ -48,7 +50,9 @@ struct Open {
     /// `None` once nothing more is read.
     request: Option<BodyDataStream>,
     received: BytesMut,
-    running: JoinSet<FromNode>,
+    running: JoinSet<(u64, Answer)>,
+    /// Signalling one ends the submission with that id.
+    cancels: HashMap<u64, oneshot::Sender<()>>,
     heartbeat: Heartbeat,
     stopping: Fuse<BoxFuture<'static, ()>>,
     _permit: Permit,
@@ -101,6 +105,7 @@ impl Demultiplexer {
             request: Some(request.into_data_stream()),
             received: BytesMut::new(),
             running: JoinSet::new(),
+            cancels: HashMap::new(),
             heartbeat: Heartbeat::default(),
             stopping: stopping.boxed().fuse(),
         };
@@ -110,7 +115,11 @@ impl Demultiplexer {
         Ok(([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], Body::from_stream(chunks)).into_response())
     }
 
-    fn answer(&self, submit: Submit) -> impl Future<Output = FromNode> + use<> {
+    fn answer(
+        &self,
+        submit: Submit,
+        cancelled: oneshot::Receiver<()>,
+    ) -> impl Future<Output = (u64, Answer)> + use<> {
         let Submit { id, connection, client, frames } = submit;
         let mut request = Request::new(Body::from(frames));
         *request.method_mut() = Method::POST;
@@ -127,10 +136,14 @@ impl Demultiplexer {
         extensions.insert(Streamed);
         let response = Box::pin(guard(self.guard.clone(), request));
         async move {
-            let (head, body) = response.await.into_parts();
+            let response = tokio::select! {
+                response = response => response,
+                Ok(()) = cancelled => ApiError::stopped().into_response(),
+            };
+            let (head, body) = response.into_parts();
             // An empty body is no answer, so the sender would take the outcome as unknown.
             let body = axum::body::to_bytes(body, wire::ANSWER_BYTES_MAX / 2).await;
-            FromNode::Answer(id, Answer::of(head.status, &head.headers, body.unwrap_or_default()))
+            (id, Answer::of(head.status, &head.headers, body.unwrap_or_default()))
         }
     }
 }
@@ -146,7 +159,7 @@ impl Open {
             let arrived = async { self.request.as_mut()?.next().await };
             tokio::select! {
                 // A task that has panicked ends the stream, which leaves its submission in doubt.
-                Some(answer) = self.running.join_next() => break answer.ok()?,
+                Some(answer) = self.running.join_next() => break self.finish(answer.ok()?),
                 chunk = arrived, if is_reading => match chunk {
                     Some(Ok(chunk)) => if let Err(violation) = self.start(&chunk) {
                         break self.give_up(&violation);
@@ -176,7 +189,7 @@ impl Open {
         while chunk.len() < CHUNK_BYTES
             && let Some(answer) = self.running.try_join_next()
         {
-            wire::append(&answer.ok()?, &mut chunk);
+            wire::append(&self.finish(answer.ok()?), &mut chunk);
         }
         Some(chunk.into())
     }
@@ -190,10 +203,21 @@ impl Open {
                 ToNode::Submit(_) if self.running.len() >= wire::WINDOW => {
                     return Err(Violation::Window);
                 }
-                ToNode::Submit(submit) => drop(self.running.spawn(self.server.answer(submit))),
+                ToNode::Submit(submit) => {
+                    let (cancel, cancelled) = oneshot::channel();
+                    self.cancels.insert(submit.id, cancel);
+                    self.running.spawn(self.server.answer(submit, cancelled));
+                }
+                ToNode::Cancel(id) => drop(self.cancels.remove(&id).map(|it| it.send(()))),
             }
         }
         Ok(())
+    }
+
+    fn finish(&mut self, answered: (u64, Answer)) -> FromNode {
+        let (id, answer) = answered;
+        self.cancels.remove(&id);
+        FromNode::Answer(id, answer)
     }
 
     fn give_up(&mut self, violation: &Violation) -> FromNode {

@@ -27,5 +27,6 @@ pub use demultiplexer::{Demultiplexer, Streamed};
 pub use guard::Handlers;
 pub use limits::{current_alerts, read_submission};
 pub use metrics::register_limit_metrics;
+pub(crate) use service::Access;
 pub use service::HttpService;
 pub use upgrade::{Dispatcher, Socket, Upgrade};

@@ -8,7 +8,7 @@ use super::connections::{accept_loop, serve_connections};
 use super::guard::Handlers;
 use axum::routing::any;
 use kanjo_auth::{Gate, TrustedProxies};
-use kanjo_limits::Limiter;
+use kanjo_limits::{Limiter, Limits};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
@@ -16,11 +16,19 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, watch};
+use tokio_rustls::TlsAcceptor;
 
 /// Maximum number of requests that block at a time, each on a thread.
 const THREADS_MAX: usize = 512;
 /// How long shutdown waits for those threads, after the connections have closed.
 const STOP_GRACE: Duration = Duration::from_secs(1);
+
+/// Whom a server admits.
+pub(crate) enum Access {
+    Gate(Arc<Gate>),
+    /// Everyone. Such a server has one thread.
+    Open(Option<TlsAcceptor>, TrustedProxies),
+}
 
 /// A running server. Dropping it lets requests in flight finish, and stops it.
 #[derive(Debug)]
@@ -45,17 +53,32 @@ impl HttpService {
         gate: Arc<Gate>,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
-        Self::spawn(name, listener, handlers.into(), Some(gate), limiter)
+        Self::spawn(name, listener, handlers.into(), Access::Gate(gate), limiter)
     }
 
-    /// Starts a server. Without a gate it has no TLS and one thread, and admits every request.
+    /// Serves `handlers` to everyone, on one thread, with the TLS settings and the proxies of
+    /// `gate`.
+    ///
+    /// # Errors
+    /// Fails if the operating system refuses a thread or the socket.
+    pub fn start_open(
+        name: &str,
+        listener: TcpListener,
+        handlers: impl Into<Handlers>,
+        gate: &Gate,
+    ) -> io::Result<Self> {
+        let access = Access::Open(gate.tls().map(TlsAcceptor::from), gate.proxies().clone());
+        Self::spawn(name, listener, handlers.into(), access, Limiter::new(Limits::default()))
+    }
+
     pub(crate) fn spawn(
         name: &str,
         listener: TcpListener,
         handlers: Handlers,
-        gate: Option<Arc<Gate>>,
+        access: Access,
         limiter: Arc<Limiter>,
     ) -> io::Result<Self> {
+        let gate = if let Access::Gate(gate) = &access { Some(gate.clone()) } else { None };
         let address = listener.local_addr()?;
         listener.set_nonblocking(true)?;
         let mut builder = tokio::runtime::Builder::new_multi_thread();
@@ -69,16 +92,16 @@ impl HttpService {
             tokio::net::TcpListener::from_std(listener)?
         };
         let ((stop, stopped), abort) = (watch::channel(false), Arc::new(Notify::new()));
-        let mut service =
-            Self { address, gate: gate.clone(), stop, abort: abort.clone(), thread: None };
+        let mut service = Self { address, gate, stop, abort: abort.clone(), thread: None };
         let serving = async move {
-            match gate {
-                Some(gate) => serve_connections(listener, handlers, gate, limiter, stopped).await,
-                None => {
-                    let proxies = TrustedProxies::default();
+            match access {
+                Access::Gate(gate) => {
+                    serve_connections(listener, handlers, gate, limiter, stopped).await
+                }
+                Access::Open(tls, proxies) => {
                     let handlers = Arc::new(handlers);
                     let router = any(move |request| handlers.call(request));
-                    accept_loop(listener, router, None, proxies, limiter, stopped).await;
+                    accept_loop(listener, router, tls, proxies, limiter, stopped).await;
                 }
             }
         };

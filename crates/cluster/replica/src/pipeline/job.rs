@@ -30,6 +30,12 @@ pub struct CheckedJob {
 }
 
 impl CheckedJob {
+    /// Refuses the rest of the job immediately.
+    pub(crate) fn refuse(&mut self, refusal: Refusal) {
+        self.submission.refuse(self.first..self.end, refusal, "node");
+        self.items = Vec::new().into_iter();
+    }
+
     /// Returns whether no transaction is more than a single transfer.
     pub(crate) fn is_all_transfers(&self) -> bool {
         self.estimate_us <= TRANSFER_US

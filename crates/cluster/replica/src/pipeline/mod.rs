@@ -12,9 +12,11 @@ mod encoding;
 pub mod entry_pool;
 mod growth_budget;
 pub mod job;
+pub mod quorum_guard;
 pub mod run_queue;
 pub mod sealer;
 pub mod sequencer;
+pub mod shedding;
 pub mod splitter;
 pub mod submission;
 pub mod verifier;
@@ -24,6 +26,9 @@ pub const STAGE_QUEUE: usize = 2;
 /// Number of locally produced blocks that may be waiting for finality if links have no delay. A
 /// higher limit would only make the blocks smaller.
 const IN_FLIGHT_BLOCKS_MIN: usize = 8;
+/// The approximate size of the blocks that a leader may always have waiting for finality. Two
+/// copies of them take about a second at 5 Mbit/s.
+pub const UNFINALIZED_BYTES_MIN: usize = 256 << 10;
 /// Upper bound of [`in_flight_limit`].
 pub const IN_FLIGHT_BLOCKS_MAX: usize = 48;
 

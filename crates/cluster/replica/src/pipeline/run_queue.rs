@@ -8,13 +8,16 @@
 //! # Invariants
 //! - The transactions of a request are executed in order. Different requests have no order.
 //! - Neither queue starves the other.
+//! - A job of a [withdrawn](Stage::Withdrawn) request gets no turn.
 
 use crate::pipeline::job::CheckedJob;
-use crate::pipeline::submission::Submission;
+use crate::pipeline::submission::{Stage, Submission};
 use kanjo_limits::FairQueue;
+use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::Cost;
 use kanjo_types::{Operation, SignedTransaction};
 use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// The approximate time after which a job yields to others that are waiting, in microseconds.
@@ -79,8 +82,9 @@ impl RunQueue {
     pub(crate) fn add(&mut self, job: CheckedJob) {
         // A single payment has no order to keep.
         if job.submission.count == 1 {
-            if !job.items.as_slice().is_empty() {
-                self.queue(job);
+            match job.items.as_slice() {
+                [] => drop(job.submission.advance(Stage::Executed)),
+                _ => self.queue(job),
             }
             return;
         }
@@ -100,6 +104,7 @@ impl RunQueue {
         }
         if waiting.next >= submission.count {
             self.requests.remove(&submission.id);
+            submission.advance(Stage::Executed);
         }
     }
 
@@ -108,6 +113,7 @@ impl RunQueue {
         let each_us = job.estimate_us.max(caller.execution_us());
         let each_us = each_us.max(decoding_us(&job) / job.items.len() as u64);
         let cost = (each_us * job.items.len() as u64).min(each_us.max(TIME_SLICE_US));
+        job.submission.is_cheap.store(each_us < EXPENSIVE_US, Ordering::Relaxed);
         let queue = if each_us < EXPENSIVE_US { &mut self.cheap } else { &mut self.expensive };
         queue.push(&caller.client().clone(), cost, job);
     }
@@ -115,22 +121,39 @@ impl RunQueue {
     /// Returns the job to execute now, if any.
     pub(crate) fn next(&mut self, now: Instant) -> Option<Turn> {
         let may_run = self.paused_until.is_none_or(|until| until <= now);
-        if may_run && let Some(job) = self.expensive.pop() {
-            return Some(Turn { job, is_expensive: true });
+        while may_run && let Some(job) = self.expensive.pop() {
+            if let Some(turn) = self.begin(job, true, now) {
+                return Some(turn);
+            }
         }
-        self.next_cheap(now)
+        self.next_cheap(now, |_| true)
     }
 
     /// Returns the next cheap job, if it consists of single transfers.
     pub(crate) fn next_transfers(&mut self, now: Instant) -> Option<Turn> {
-        self.cheap.peek().filter(|job| job.is_all_transfers())?;
-        self.next_cheap(now)
+        self.next_cheap(now, CheckedJob::is_all_transfers)
     }
 
-    fn next_cheap(&mut self, now: Instant) -> Option<Turn> {
-        let job = self.cheap.pop()?;
-        self.last_cheap = Some(now);
-        Some(Turn { job, is_expensive: false })
+    fn next_cheap(&mut self, now: Instant, is_wanted: fn(&CheckedJob) -> bool) -> Option<Turn> {
+        loop {
+            self.cheap.peek().filter(|job| is_wanted(job))?;
+            let job = self.cheap.pop()?;
+            self.last_cheap = Some(now);
+            if let Some(turn) = self.begin(job, false, now) {
+                return Some(turn);
+            }
+        }
+    }
+
+    /// Returns the job's turn, or refuses the job if its request has been withdrawn.
+    fn begin(&mut self, job: CheckedJob, is_expensive: bool, now: Instant) -> Option<Turn> {
+        let mut turn = Turn { job, is_expensive };
+        if turn.job.submission.advance(Stage::Executing) {
+            return Some(turn);
+        }
+        turn.job.refuse(Refusal::Overloaded);
+        self.finish(Turn { is_expensive: false, ..turn }, Duration::ZERO, now);
+        None
     }
 
     /// Ends a turn that took `took`. What is left of the job is queued again.
@@ -177,7 +200,6 @@ mod tests {
     use crate::pipeline::submission::tests::{callers, submission};
     use bytes::Bytes;
     use kanjo_limits::Caller;
-    use kanjo_types::outcome::Refusal;
     use kanjo_types::transaction::RefusalError;
     use proptest::prelude::*;
 
@@ -236,6 +258,20 @@ mod tests {
         caller.note_execution(Duration::from_millis(10));
         jobs(&caller, 1, 3).into_iter().for_each(|job| run_queue.add(job));
         assert_eq!(step(&mut run_queue, &mut Instant::now()), Some((0, 0, true)));
+    }
+
+    #[test]
+    fn a_request_can_be_withdrawn_until_its_first_turn_and_abandoned_at_any_time() {
+        let (mut run_queue, mut now) = (RunQueue::default(), Instant::now());
+        let [early, late] = callers().map(|caller| jobs(&caller, 3, 3));
+        let [withdrawn, abandoned] = [&early, &late].map(|jobs| jobs[0].submission.clone());
+        early.into_iter().chain(late).for_each(|job| run_queue.add(job));
+        assert!(withdrawn.withdraw());
+        assert_eq!(step(&mut run_queue, &mut now), Some((1, 0, false)));
+        assert!(!abandoned.withdraw());
+        abandoned.advance(Stage::Withdrawn);
+        assert_eq!(step(&mut run_queue, &mut now), None);
+        assert!(run_queue.requests.is_empty() && run_queue.is_empty());
     }
 
     proptest! {

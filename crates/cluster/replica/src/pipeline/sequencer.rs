@@ -7,6 +7,9 @@
 //! latency. In a cluster, a small one stays open a little longer while enough others are in flight:
 //! each block costs every member as much as a hundred payments.
 //!
+//! A leader executes no more than its cluster can finalise in about a second. The rest waits in the
+//! run queue, where it can still be [refused](super::shedding).
+//!
 //! While the [splitter](super::splitter) has split the chain, consecutive turns of transfers are
 //! executed together, on the threads of their sub-chains.
 //!
@@ -33,6 +36,7 @@
 use crate::pipeline::entry_pool::{Entries, EntryPool};
 use crate::pipeline::growth_budget::GrowthBudgets;
 use crate::pipeline::job::{CheckedJob, Item};
+use crate::pipeline::quorum_guard::{self, LiveMembers};
 use crate::pipeline::run_queue::{RunQueue, Turn};
 use crate::pipeline::splitter::{SplitPolicy, Splitter};
 use crate::pipeline::submission::{Reply, recorded, replayed};
@@ -48,7 +52,7 @@ use kanjo_ledger::{
     BlockContext, BlockEffects, Ledger, PARALLEL_RUN_MAX, Parallelism, SubChainThreads,
     VerifiedTransaction, growth_charge,
 };
-use kanjo_limits::{Caller, Reason};
+use kanjo_limits::{Caller, Reason, ThroughputWindow};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
 use kanjo_types::outcome::Refusal;
@@ -205,6 +209,9 @@ pub struct BlockLimits {
     pub transactions_max: usize,
     /// Approximate size, in bytes.
     pub bytes_max: usize,
+    /// The approximate size of the blocks that may always wait for finality, in bytes. It is
+    /// unlimited on a single node, whose queues are short.
+    pub unfinalized_bytes_min: usize,
     /// The settings for sub-chains.
     pub split: SplitPolicy,
     /// The longest time between two flushes while the ledger changes. It bounds the work of a start
@@ -275,6 +282,8 @@ pub trait Environment {
     /// Returns the number of blocks in flight that keeps a cluster's links and disks busy, or
     /// `None` if small blocks are not to wait for earlier ones.
     fn in_flight_target(&self) -> Option<usize>;
+    /// Returns the members that can vote now, or `None` if no change of the membership is refused.
+    fn live_members(&self) -> Option<LiveMembers>;
     /// Returns the threads on which sub-chains execute.
     fn threads(&self) -> &dyn SubChainThreads;
 }
@@ -300,6 +309,9 @@ pub struct Sequencer<E: Environment> {
     /// The last height that was seen to need a successor, and since when.
     idle_since: (u64, Instant),
     run_queue: RunQueue,
+    /// The height and size of each local block that is not final, and the limit on their sum.
+    unfinalized: VecDeque<(u64, usize)>,
+    window: ThroughputWindow,
     growth: GrowthBudgets,
     splitter: Splitter,
     /// Whether the last block was produced here and is split.
@@ -435,12 +447,6 @@ impl<Q> OpenBlock<Q> {
     }
 }
 
-/// Refuses the rest of a job immediately.
-fn refuse(job: &mut CheckedJob, refusal: Refusal) {
-    job.submission.refuse(job.first..job.end, refusal, "node");
-    job.items = Vec::new().into_iter();
-}
-
 impl<E: Environment> Sequencer<E> {
     /// Creates a sequencer for `ledger`, which is at `tip`. A single node `leads` and produces
     /// blocks at once; a cluster member starts as a follower.
@@ -469,6 +475,8 @@ impl<E: Environment> Sequencer<E> {
             last_time_ms: tip.time_ms,
             due_ms,
             run_queue: RunQueue::default(),
+            unfinalized: VecDeque::new(),
+            window: ThroughputWindow::default(),
             growth: GrowthBudgets::default(),
             open: OpenBlock::new(),
             close_at: None,
@@ -498,7 +506,8 @@ impl<E: Environment> Sequencer<E> {
             if self.close_at.is_none() && self.storage.is_saturated() {
                 return Action::Wait;
             }
-            let takes_turns = self.production.mode() != Mode::Paused;
+            let is_congested = !self.run_queue.is_empty() && self.is_congested();
+            let takes_turns = self.production.mode() != Mode::Paused && !is_congested;
             if takes_turns
                 && !self.env.has_messages()
                 && let Some(turn) = self.run_queue.next(self.env.now())
@@ -507,9 +516,28 @@ impl<E: Environment> Sequencer<E> {
                 self.review_block(false);
                 continue;
             }
-            let resume = self.run_queue.resumes_at().filter(|_| takes_turns);
+            let resume = match is_congested {
+                true => Some(self.env.now() + SEALER_POLL),
+                false => self.run_queue.resumes_at().filter(|_| takes_turns),
+            };
             return Action::Receive(self.deadline().into_iter().chain(resume).min());
         }
+    }
+
+    /// Returns whether further transactions would only wait for finality.
+    fn is_congested(&mut self) -> bool {
+        let now = self.complete_final_blocks();
+        self.production.mode() == Mode::Leading
+            && self.stop_by.is_none()
+            && self.window.room(self.limits.unfinalized_bytes_min, now) <= self.open.bytes
+    }
+
+    /// Takes the blocks that have become final out of the window. Returns the time.
+    fn complete_final_blocks(&mut self) -> Instant {
+        let (final_height, now) = (self.env.final_height(), self.env.now());
+        let count = self.unfinalized.partition_point(|(height, _)| *height <= final_height);
+        self.unfinalized.drain(..count).for_each(|(_, bytes)| self.window.complete(bytes, now));
+        now
     }
 
     /// Handles the message that ended an [`Action::Receive`].
@@ -788,7 +816,7 @@ impl<E: Environment> Sequencer<E> {
     fn take_turn(&mut self, mut turn: Turn) {
         let mut took = Duration::ZERO;
         if self.stop_by.is_some_and(|stop_by| stop_by < self.env.now()) {
-            refuse(&mut turn.job, Refusal::Stopping);
+            turn.job.refuse(Refusal::Stopping);
         } else if self.production.mode() == Mode::Leading
             && let Some(context) = self.context()
         {
@@ -799,7 +827,7 @@ impl<E: Environment> Sequencer<E> {
             let executed: u32 = narrow(turn.job.first - first, "requests are bounded");
             turn.job.submission.caller.note_execution(took / executed.max(1));
         } else {
-            refuse(&mut turn.job, Refusal::NoLeader);
+            turn.job.refuse(Refusal::NoLeader);
         }
         self.open.expensive_time += if turn.is_expensive { took } else { took / CHEAP_DISCOUNT };
         self.run_queue.finish(turn, took, self.env.now());
@@ -1032,8 +1060,11 @@ impl<E: Environment> Sequencer<E> {
                 Item::Refused(refused) => Err(refused),
                 Item::NeedsRecheck(unverified) => unverified.recheck(&ledger, context.time_ms),
             };
-            let mut verified = verified
-                .and_then(|it| self.growth.check(&ledger, it.prepared(), context).map(|()| it));
+            let mut verified = verified.and_then(|it| {
+                self.growth.check(&ledger, it.prepared(), context)?;
+                quorum_guard::check(&ledger, it.prepared(), context, || self.env.live_members())?;
+                Ok(it)
+            });
             let entry = verified.as_mut().map_err(|refused| refused.clone()).and_then(|verified| {
                 if !verified.required_header_heights().is_empty() {
                     // This may block, so let readers in. Nobody else modifies the ledger.
@@ -1077,6 +1108,9 @@ impl<E: Environment> Sequencer<E> {
                 let ethereum_height = ledger.ethereum_height();
                 drop(ledger);
                 self.confirm(ethereum_height);
+                self.complete_final_blocks();
+                self.unfinalized.push_back((context.height, open.bytes));
+                self.window.begin(open.bytes);
                 self.next_height += 1;
                 self.last_time_ms = context.time_ms;
                 let (entries, origin) = (open.entries, Origin::Local);

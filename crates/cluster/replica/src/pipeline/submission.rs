@@ -11,11 +11,26 @@ use kanjo_types::stored::Entry;
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::oneshot;
 
 /// The outcomes of a request, and its shares of the limits.
 pub type Completion = (Vec<SubmitOutcome>, Vec<Permit>);
+
+/// How far a request has come. It never goes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    /// It waits for the verification of its signatures.
+    Queued,
+    /// That has begun.
+    Verifying,
+    /// Its execution has begun, so it can no longer be refused as a whole.
+    Executing,
+    /// It waits only for finality.
+    Executed,
+    /// Nobody waits for it, so nothing more of it is executed.
+    Withdrawn,
+}
 
 /// An in-flight submit request, which collects an outcome for each of its transactions.
 pub struct Submission {
@@ -30,6 +45,9 @@ pub struct Submission {
     /// The total size of all frames. Transactions are slices of the request body, so each keeps all
     /// of it alive.
     bytes: usize,
+    stage: Mutex<Stage>,
+    /// Whether its last job was put in the queue of cheap ones.
+    pub(super) is_cheap: AtomicBool,
     outcomes: Mutex<Vec<Option<SubmitOutcome>>>,
     remaining: AtomicUsize,
     done: Mutex<Option<oneshot::Sender<Completion>>>,
@@ -58,12 +76,39 @@ impl Submission {
             caller,
             is_customer,
             bytes: raws.iter().map(|raw| size_of::<u32>() + raw.len()).sum(),
+            stage: Mutex::new(Stage::Queued),
+            is_cheap: AtomicBool::new(false),
             outcomes: Mutex::new(vec![None; count]),
             remaining: AtomicUsize::new(count),
             done: Mutex::new(Some(sender)),
             permits: Mutex::new(permits),
         };
         (Arc::new(submission), receiver)
+    }
+
+    pub(super) fn stage(&self) -> Stage {
+        *self.stage.lock()
+    }
+
+    /// Advances to `stage`. Returns `false` if the request has been withdrawn.
+    pub fn advance(&self, stage: Stage) -> bool {
+        let mut own = self.stage.lock();
+        *own = stage.max(*own);
+        *own != Stage::Withdrawn
+    }
+
+    /// Withdraws the request and returns `true`, unless its execution has begun.
+    pub(super) fn withdraw(&self) -> bool {
+        let mut stage = self.stage.lock();
+        let is_untouched = *stage < Stage::Executing;
+        if is_untouched {
+            *stage = Stage::Withdrawn;
+        }
+        is_untouched
+    }
+
+    pub(super) fn awaits_cheap_turn(&self) -> bool {
+        self.is_cheap.load(Ordering::Relaxed) && self.stage() < Stage::Executed
     }
 
     /// Copies a job's recorded transactions into their own buffer, unless they are a large part of
@@ -104,7 +149,7 @@ impl Submission {
             let permits = std::mem::take(&mut *self.permits.lock());
             let all = std::mem::take(&mut *self.outcomes.lock());
             if let Some(done) = self.done.lock().take() {
-                // The client may have disconnected; its transactions are still recorded.
+                // The client may have disconnected.
                 let _ = done.send((all.into_iter().flatten().collect(), permits));
             }
         }

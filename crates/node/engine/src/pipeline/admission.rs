@@ -18,7 +18,7 @@
 use crate::pipeline::disk_reserve::DiskReserve;
 use crate::pipeline::job_queue::{BATCH_MIN, Job, JobQueue, SLOW_JOB_COST, Task};
 use crate::pipeline::sequencer::ToSequencer;
-use crate::pipeline::submission::Submission;
+use crate::pipeline::submission::{self, Submission};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use kanjo_ledger::admission::{
@@ -33,9 +33,11 @@ use kanjo_node_data::metrics::{Metrics, Stage};
 use kanjo_node_data::query::reader::Reader;
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
 use kanjo_replica::pipeline::run_queue::estimate_us;
+use kanjo_replica::pipeline::shedding::Shedder;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{ChainId, Hash};
+use openraft_rt_tokio::TokioRuntime;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -62,15 +64,28 @@ pub struct Admission {
     /// The number of requests that have no outcomes yet.
     in_flight: AtomicUsize,
     load: Mutex<Load>,
+    /// The requests that have waited long.
+    pub shedder: Shedder,
 }
 
-/// Counts a request as in flight until it is dropped.
+/// A request that its client waits for. What is not executed when this is dropped never is.
 #[must_use]
-pub struct InFlight<'a>(&'a AtomicUsize);
+pub struct InFlight<'a> {
+    admission: &'a Admission,
+    submission: Arc<Submission>,
+}
+
+impl InFlight<'_> {
+    /// Completes once the request has been withdrawn, because it has waited too long.
+    pub async fn shed(&self) {
+        self.admission.shedder.shed::<TokioRuntime>(&self.submission).await;
+    }
+}
 
 impl Drop for InFlight<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.submission.advance(submission::Stage::Withdrawn);
+        self.admission.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -94,10 +109,11 @@ impl Admission {
         submission: Arc<Submission>,
         raws: Vec<Bytes>,
     ) -> Result<InFlight<'_>, Refusal> {
-        let job = Job { submission, first: 0, raws: raws.into(), slow_cost: None };
+        let job =
+            Job { submission: submission.clone(), first: 0, raws: raws.into(), slow_cost: None };
         let in_flight = self.in_flight.fetch_add(1, Ordering::Relaxed) + 1;
         let gathering = self.load.lock().note(in_flight, Instant::now());
-        let counted = InFlight(&self.in_flight);
+        let counted = InFlight { admission: self, submission };
         self.jobs.push(job, gathering).map(|()| counted).map_err(|_| Refusal::Stopping)
     }
 
@@ -125,8 +141,13 @@ impl Admission {
                 }
                 Task::Verify(jobs) => {
                     let divert = |job| self.slow_lane.push(job, None).err().map(stop);
+                    let is_wanted =
+                        |job: &Job| job.submission.advance(submission::Stage::Verifying);
+                    let (jobs, withdrawn): (_, Vec<_>) = jobs.into_iter().partition(is_wanted);
+                    let skip = |job| refuse(context, job, Refusal::Overloaded, "node");
                     let checked = check(context, jobs, lane).into_iter();
-                    checked.filter_map(|checked| checked.map_or_else(divert, Some)).collect()
+                    let checked = checked.filter_map(|checked| checked.map_or_else(divert, Some));
+                    checked.chain(withdrawn.into_iter().map(skip)).collect()
                 }
             };
             if !checked.is_empty() && sequencer.send(ToSequencer::Checked(checked)).is_err() {

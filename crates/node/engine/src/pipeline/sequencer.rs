@@ -12,6 +12,7 @@ use kanjo_node_data::persist::store::BlockStore;
 use kanjo_node_data::query::proofs::{ProofQuery, ResolvedQuery};
 use kanjo_node_data::query::reversal_proof::HeaderSource;
 use kanjo_node_data::query::tables::TableQuery;
+use kanjo_replica::pipeline::quorum_guard::LiveMembers;
 use kanjo_replica::pipeline::sequencer::{
     self, Action, CONFIRMATIONS, Environment, Message, Sequencer,
 };
@@ -34,6 +35,14 @@ pub enum StateQuery<P = ProofQuery> {
     Tables(TableQuery),
 }
 
+/// What the sequencer needs to know of its cluster.
+pub trait ClusterView: Send + Sync {
+    /// Returns the current limit on blocks in flight.
+    fn in_flight_limit(&self) -> usize;
+    /// Returns the members that can vote now.
+    fn live_members(&self) -> LiveMembers;
+}
+
 /// The channels and handles of the sequencer thread.
 #[expect(missing_docs, reason = "names and types describe the rest")]
 pub struct SequencerHandles {
@@ -46,8 +55,8 @@ pub struct SequencerHandles {
     pub metrics: Arc<Metrics>,
     pub pool: SubChainPool,
     pub cpu_clock: CpuClock,
-    /// Returns the cluster's current limit on blocks in flight, or `None` on a single-node ledger.
-    pub in_flight_limit: Box<dyn Fn() -> Option<usize> + Send>,
+    /// `None` on a single-node ledger.
+    pub cluster: Option<Arc<dyn ClusterView>>,
 }
 
 impl Environment for SequencerHandles {
@@ -94,7 +103,11 @@ impl Environment for SequencerHandles {
     }
 
     fn in_flight_target(&self) -> Option<usize> {
-        (self.in_flight_limit)().map(kanjo_replica::pipeline::in_flight_target)
+        Some(kanjo_replica::pipeline::in_flight_target(self.cluster.as_ref()?.in_flight_limit()))
+    }
+
+    fn live_members(&self) -> Option<LiveMembers> {
+        Some(self.cluster.as_ref()?.live_members())
     }
 
     fn threads(&self) -> &dyn SubChainThreads {

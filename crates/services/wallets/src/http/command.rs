@@ -132,7 +132,9 @@ impl<T: Send + 'static> Command<T> {
         render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
     ) -> Result<Response> {
         let Self { api, may_fund, intent, body } = self;
+        let admitted = api.commands.admit().await?;
         let respond = move |manager: &Manager| {
+            let _admitted = admitted;
             let rights = Rights::of(manager, &intent.client, may_fund);
             let plan = rights.and_then(|rights| plan(manager, rights, body));
             let receipt = manager.execute(&intent, plan.map(Into::into))?;

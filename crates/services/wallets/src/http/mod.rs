@@ -94,6 +94,8 @@ struct Api {
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
     monitor: monitoring::Monitor,
+    /// Bounds the time that commands wait. One whose client leaves meanwhile is dropped.
+    commands: Arc<kanjo_limits::Throttle>,
 }
 
 impl Api {
@@ -129,7 +131,8 @@ impl Manager {
 }
 
 pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -> Router {
-    let api = Arc::new(Api { manager, gate, limiter, monitor: Default::default() });
+    let (monitor, commands) = Default::default();
+    let api = Arc::new(Api { manager, gate, limiter, monitor, commands });
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))

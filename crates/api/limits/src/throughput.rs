@@ -1,0 +1,121 @@
+//! Limits on work in flight that follow the rate at which it completes.
+//!
+//! By Little's law, as much work as was completed in the last second takes about a second. Such a
+//! limit bounds the latency whatever the bottleneck is, and rises quickly while there is none.
+
+use crate::LimitError;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// The time that work in flight should take at most.
+const LATENCY: Duration = Duration::from_secs(1);
+/// The time after which a request that still waits for its turn is refused, under overload.
+pub const WAIT_MAX: Duration = Duration::from_secs(2);
+/// The refusal of such a request.
+pub const WAITED_TOO_LONG: LimitError = LimitError::Server { limit: "waiting-time" };
+
+/// An amount of work in flight, in any unit, and its limit.
+#[derive(Debug, Default)]
+pub struct ThroughputWindow {
+    in_flight: usize,
+    /// The amounts that were completed within [`LATENCY`], and their sum.
+    completed: VecDeque<(Instant, usize)>,
+    sum: usize,
+}
+
+impl ThroughputWindow {
+    /// Counts `amount` as in flight.
+    pub fn begin(&mut self, amount: usize) {
+        self.in_flight += amount;
+    }
+
+    /// Counts an `amount` that was in flight as completed.
+    pub fn complete(&mut self, amount: usize, now: Instant) {
+        self.forget(now);
+        self.in_flight -= amount;
+        self.completed.push_back((now, amount));
+        self.sum += amount;
+    }
+
+    /// Returns the amount that may be added, if the limit is at least `limit_min`.
+    pub fn room(&mut self, limit_min: usize, now: Instant) -> usize {
+        self.forget(now);
+        self.sum.max(limit_min).saturating_sub(self.in_flight)
+    }
+
+    fn forget(&mut self, now: Instant) {
+        let old = self.completed.partition_point(|(at, _)| *at + LATENCY < now);
+        self.sum -= self.completed.drain(..old).map(|(_, amount)| amount).sum::<usize>();
+    }
+}
+
+/// Admits requests in order of arrival, as far as a [`ThroughputWindow`] has room.
+#[derive(Debug, Default)]
+pub struct Throttle {
+    /// Held by the request that is next.
+    turn: tokio::sync::Mutex<()>,
+    window: Mutex<ThroughputWindow>,
+    has_completed: Notify,
+}
+
+/// An admitted request. Dropping this completes it.
+#[derive(Debug)]
+pub struct Admitted(Arc<Throttle>);
+
+impl Throttle {
+    /// The number of requests that may always be in flight.
+    const REQUESTS_MIN: usize = 64;
+
+    /// Waits until a request may run. Cancelling the wait gives up its place.
+    ///
+    /// # Errors
+    /// Returns [`WAITED_TOO_LONG`] after [`WAIT_MAX`].
+    pub async fn admit(self: &Arc<Self>) -> Result<Admitted, LimitError> {
+        let admit = async {
+            let _turn = self.turn.lock().await;
+            while self.window.lock().room(Self::REQUESTS_MIN, Instant::now()) == 0 {
+                self.has_completed.notified().await;
+            }
+            self.window.lock().begin(1);
+            Admitted(self.clone())
+        };
+        tokio::time::timeout(WAIT_MAX, admit).await.map_err(|_| WAITED_TOO_LONG)
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        self.0.window.lock().complete(1, Instant::now());
+        self.0.has_completed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_is_what_the_last_second_completed() {
+        let (mut window, start) = (ThroughputWindow::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        window.begin(100);
+        assert_eq!(window.room(10, at(0)), 0);
+        window.complete(60, at(100));
+        window.complete(30, at(600));
+        assert_eq!([1_000, 1_500, 2_000].map(|ms| window.room(15, at(ms))), [80, 20, 5]);
+    }
+
+    #[tokio::test]
+    async fn a_request_is_refused_once_it_has_waited_too_long_and_admitted_when_one_completes() {
+        let (throttle, mut running) = (Arc::<Throttle>::default(), Vec::new());
+        for _ in 0..Throttle::REQUESTS_MIN {
+            running.push(throttle.admit().await.unwrap());
+        }
+        assert_eq!(throttle.admit().await.unwrap_err(), WAITED_TOO_LONG);
+        let (admitted, ()) = tokio::join!(throttle.admit(), async { drop(running.pop()) });
+        assert!(admitted.is_ok());
+    }
+}
