@@ -165,7 +165,7 @@ fn an_installation_from_the_release_archive_can_be_upgraded_by_one_operator_at_a
     assert_eq!(check(&["--rollback"]), "error upgrade_in_progress");
     first.kill();
     drop(gate);
-    let disallow = ["cluster", "disallow", "--force", &program().display().to_string()];
+    let disallow = ["cluster", "disallow", &program().display().to_string()];
     assert_eq!(site.harness.try_cli(0, &disallow).1["error"]["code"], "upgrade_in_progress");
     site.sh("echo > restart");
     assert_eq!(check(&["--rollback", "--draft=end.json"]), "rolled_back", "the lock is its own");
@@ -199,14 +199,14 @@ fn a_member_is_ready_only_while_its_vote_counts() {
 
     // A draft can be older than a rollback, so its submission is checked too.
     let (old, draft) = (program().display().to_string(), site.path("retire.json"));
-    site.harness.cli(0, &["cluster", "disallow", &old, "--force", "--draft", &draft]);
+    site.harness.cli(0, &["cluster", "disallow", &old, "--draft", &draft]);
     site.harness.cli(0, &["tx", "sign", &draft, "--key=operator"]);
-    let submit =
-        |args: &[&str]| site.harness.try_cli(0, &[&["tx", "submit", &draft], args].concat());
-    assert_eq!(submit(&[]).1["error"]["code"], "too_few_voters");
-    assert!(submit(&["--force"]).0);
+    let submit = || site.harness.try_cli(0, &["tx", "submit", &draft]);
+    assert_eq!(submit().1["error"]["code"], "too_few_voters");
+    site.sh("cp c/bin/kanjo other; mv other b/bin/kanjo; sh -e restart b");
+    wait("the draft leaves a quorum", || submit().0);
     // A draft that is recorded already changes nothing, so its outcome is reported again.
-    assert!(submit(&[]).0);
+    assert!(site.harness.try_cli(1, &["tx", "submit", &draft]).0);
 }
 
 #[test]

@@ -110,6 +110,10 @@ pub struct PrepareArgs {
     /// then forge proofs for ever, and verifiers refuse all later proofs unless they opt in.
     #[arg(long)]
     alone: bool,
+    /// The binary that the members will run: its path, or its SHA-256. The plan allows it if the
+    /// ledger does not, as after a restore with a newer release. Default: this program.
+    #[arg(long, value_name = "FILE")]
+    binary: Option<String>,
     /// Continue although the backup in the survivor's settings has later blocks or is unreadable.
     #[arg(long)]
     ignore_backup: bool,
@@ -198,7 +202,11 @@ fn prepare(ctx: &Context, args: &PrepareArgs) -> CliResult {
     }
     let admit = args.add.iter().map(|path| read_certificate(path)).collect::<CliResult<_>>()?;
     let (floor, reason) = (args.alone.then_some(Quorum::ONE), args.reason.clone());
-    let (request, data) = (DisasterRequest { admit, floor, reason }, &args.survivor.data);
+    let binary = Some(match &args.binary {
+        Some(binary) => crate::cluster::govern::program(binary)?,
+        None => crate::measurement::own_measurement()?.binary_hash,
+    });
+    let (request, data) = (DisasterRequest { admit, floor, reason, binary }, &args.survivor.data);
     let survivor = &args.survivor;
     let plan = survivor.run(ctx, |signer, bar| disaster::prepare(data, signer, request, bar))?;
     if !args.ignore_backup {
@@ -246,7 +254,7 @@ fn check_floor(plan: &DisasterPlan, genesis: &Genesis) -> CliResult {
 /// Prints what the plan's headers commit to, and then `next`.
 fn show(ctx: &Context, plan: &DisasterPlan, genesis: &Genesis, next: &str) -> CliResult {
     let [first, last] = plan.check(genesis).map_err(disaster_error)?.map(|signed| &signed.header);
-    let Membership { epoch, members, rules, .. } = &plan.membership;
+    let Membership { epoch, members, rules, measurements, .. } = &plan.membership;
     let voters: Vec<_> = plan.membership.voters().map(|(_, it)| &it.certificate).collect();
     let removed = members.iter().filter(|it| it.status == MemberStatus::Removed);
     let removed: Vec<_> = removed.filter(|it| it.since_epoch == *epoch).collect();
@@ -275,7 +283,7 @@ fn show(ctx: &Context, plan: &DisasterPlan, genesis: &Genesis, next: &str) -> Cl
         "chain": last.chain, "certified_height": certified, "height": last.height,
         "header": last.hash(), "time_ms": last.time_ms, "epoch": epoch, "voters": voters,
         "removed": removed, "reason": reason, "floor": rules.floor, "signed_by": signed_by,
-        "needed": needed,
+        "needed": needed, "binaries": measurements,
     });
     ctx.output(&json, || {
         say!("Disaster recovery of {} at block {}.", bold(&genesis.name), grouped(last.height));
@@ -295,6 +303,7 @@ fn show(ctx: &Context, plan: &DisasterPlan, genesis: &Genesis, next: &str) -> Cl
             );
         }
         say!("  floor      {}", rules.floor);
+        measurements.iter().for_each(|it| say!("  allows     {} ({:?})", it.binary_hash, it.note));
         let names = if signed_by.is_empty() { "nobody".to_owned() } else { signed_by.join(", ") };
         say!("  signed by  {names}; {needed} must sign");
         next.lines().for_each(|line| say!("{}", dim(line)));

@@ -652,6 +652,8 @@ pub enum Notice {
         floor: Option<Quorum>,
         /// The reason for the recovery.
         reason: String,
+        /// SHA-256 of a binary to allow, because no member may be able to run an allowed one.
+        binary: Option<Hash>,
     },
     /// A member was upgraded or rolled back, and supports other protocol versions than before.
     /// Signed by that member.

@@ -468,6 +468,8 @@ codes! {
             depends on one and did not complete. Without the scope read-all, such a call has no outcome.";
         InvalidTrialBalance = 62, "invalid_trial_balance", "A close needs the lines of its trial balance and their digest: in \
             order, none twice or zero, and with equal debits and credits.";
+        TooFewVoters = 63, "too_few_voters", "After this change, too few voters would be up with an allowed binary, and nothing \
+            could become final again. The field names the others. Bring them up, or allow their binary, first.";
     }
 }
 

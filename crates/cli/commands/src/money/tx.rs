@@ -14,13 +14,12 @@ use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, parse_duration, red, utc};
 use kanjo_cli_kit::proven::ProvenRecords;
-use kanjo_cli_kit::quorum::check_quorum_remains;
 use kanjo_cli_kit::submit::{SignArgs, orders_of, sign_locally, submit_tracked};
 use kanjo_cli_kit::{draft, say};
 use kanjo_client::Optional as _;
 use kanjo_client::{Client, Cosigning, now_ms};
 use kanjo_types::outcome::Refusal;
-use kanjo_types::{Operation, TransactionBody, TransactionId};
+use kanjo_types::{TransactionBody, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -81,9 +80,6 @@ pub struct SubmitArgs {
     /// would fail. Its signatures are neither needed nor sent.
     #[arg(long)]
     dry_run: bool,
-    /// Submit a change of the members, the floor or the binaries even if it leaves no quorum.
-    #[arg(long, conflicts_with = "dry_run")]
-    force: bool,
 }
 
 /// Options of `kanjo tx draft`.
@@ -147,19 +143,6 @@ fn is_recorded(client: &Client, body: &TransactionBody) -> CliResult<bool> {
     Ok(earlier.optional()?.is_some())
 }
 
-/// Repeats the quorum check of a drafted membership change, because members may have stopped or
-/// changed their binaries since. A draft that the ledger will not execute is left to the node.
-fn check_membership_changes(ctx: &Context, client: &Client, body: &TransactionBody) -> CliResult {
-    let changes = Vec::from_iter(body.operations.iter().filter_map(|operation| {
-        let Operation::ChangeMembership { change } = operation else { return None };
-        Some(change)
-    }));
-    if changes.is_empty() || client.status()?.chain != body.chain || is_recorded(client, body)? {
-        return Ok(());
-    }
-    check_quorum_remains(ctx, changes)
-}
-
 /// Submits fully signed drafts, or tries any.
 pub fn submit_file(ctx: &Context, args: &SubmitArgs) -> CliResult {
     draft::files(&args.file)?.iter().try_for_each(|file| submit_one(ctx, file, args))
@@ -172,9 +155,6 @@ fn submit_one(ctx: &Context, file: &Path, args: &SubmitArgs) -> CliResult {
     }
     let signed = draft.finish()?;
     let client = ctx.client()?;
-    if !args.force {
-        check_membership_changes(ctx, &client, &signed.body)?;
-    }
     let sent = submit_tracked(ctx, &client, &signed).map_err(|error| {
         let mut named = ctx.home.connections().into_iter().flatten();
         match named.find(|(_, it)| it.chain == Some(signed.body.chain)) {

@@ -1,12 +1,11 @@
 //! `kanjo cluster floor`: changes the quorum floor.
 
-use super::govern::change_membership;
+use super::govern::{change_membership, proven_membership};
 use clap::Args;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::GovernArgs;
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::quorum::Forecast;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 
@@ -49,11 +48,9 @@ pub fn run(ctx: &Context, args: &FloorArgs) -> CliResult {
         None => "The quorum floor follows the genesis".to_owned(),
     };
     let change = MembershipChange::SetFloor { floor, reason: args.reason.clone() };
-    let forecast = Forecast::of(ctx, &[&change])?;
     if let Some(floor) = floor {
-        warn_if_lower(forecast.before.quorum_rules.floor, floor);
+        warn_if_lower(proven_membership(ctx)?.rules.floor, floor);
     }
-    forecast.check().map_err(|error| error.hint("start or add members first"))?;
     change_membership(ctx, change, &args.govern, &done)
 }
 

@@ -5,8 +5,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
 use kanjo_cli_kit::governors::{GovernArgs, governors, governors_or_operators};
-use kanjo_cli_kit::output::text::{bold, dim};
-use kanjo_cli_kit::quorum::{Forecast, check_quorum_remains};
+use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, pick_signers, send_cosigned};
 use kanjo_integrity::measure::hash_binary;
@@ -49,9 +48,6 @@ pub struct MemberArgs {
 pub struct RemoveArgs {
     #[command(flatten)]
     target: MemberArgs,
-    /// Proceed even if the voters that are up would no longer be a quorum.
-    #[arg(long)]
-    force: bool,
 }
 
 /// Options of `kanjo cluster allow`.
@@ -75,9 +71,6 @@ pub struct AllowArgs {
 pub struct DisallowArgs {
     /// Path of the binary, or its SHA-256 as 64 hexadecimal digits.
     binary: String,
-    /// Proceed even if fewer than a quorum of voters would be up with an allowed binary.
-    #[arg(long)]
-    force: bool,
     #[command(flatten)]
     govern: GovernArgs,
 }
@@ -121,14 +114,10 @@ pub fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 }
 
 /// Runs `kanjo cluster remove`.
-pub fn remove(ctx: &Context, RemoveArgs { target, force }: &RemoveArgs) -> CliResult {
+pub fn remove(ctx: &Context, RemoveArgs { target }: &RemoveArgs) -> CliResult {
     let member = member_number(ctx, &target.member)?;
     let change = MembershipChange::Remove { member, reason: target.reason.clone() };
-    let forecast = Forecast::of(ctx, &[&change])?;
-    if !force {
-        forecast.check()?;
-    }
-    super::quorum::warn_about_removal(&forecast);
+    super::quorum::warn_about_removal(&proven_membership(ctx)?, &change);
     change_membership(ctx, change, &target.govern, &format!("{} is removed", target.member))
 }
 
@@ -145,10 +134,6 @@ pub fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
     let measurement = Measurement { binary_hash: program(&args.binary)?, note: args.note.clone() };
     let done = format!("{} is allowed", measurement.binary_hash);
     let change = MembershipChange::Allow { measurement };
-    check_quorum_remains(ctx, [&change]).map_err(|error| match &*error.code {
-        "too_few_voters" => error.hint("only listed binaries vote, so allow the running one first"),
-        _ => error,
-    })?;
     change_membership(ctx, change, &args.govern, &done)
 }
 
@@ -156,8 +141,10 @@ pub fn allow(ctx: &Context, args: &AllowArgs) -> CliResult {
 pub fn disallow(ctx: &Context, args: &DisallowArgs) -> CliResult {
     let binary_hash = program(&args.binary)?;
     let change = MembershipChange::Disallow { binary_hash };
-    if !args.force {
-        check_quorum_remains(ctx, [&change])?;
+    for node in ctx.client()?.cluster()?.nodes {
+        if node.status == MemberStatus::Voting && node.binary_hash == Some(binary_hash) {
+            note(&format!("warning: the binary of {} loses its vote", node.name));
+        }
     }
     change_membership(ctx, change, &args.govern, &format!("{binary_hash} is no longer allowed"))
 }
@@ -211,7 +198,8 @@ pub(super) fn member_number(ctx: &Context, name: &str) -> CliResult<u16> {
     })
 }
 
-fn program(text: &str) -> CliResult<Hash> {
+/// Returns the hash that `text` is, or that of the file that it names.
+pub(crate) fn program(text: &str) -> CliResult<Hash> {
     if let Ok(hash) = text.parse() {
         return Ok(hash);
     }

@@ -3,9 +3,10 @@
 use clap::{Args, ValueEnum};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::quorum::{Forecast, count};
+use kanjo_cli_kit::quorum::count;
+use kanjo_ledger::ops::governance::membership::forecast;
 use kanjo_types::Membership;
-use kanjo_types::membership::{MemberKind, MemberStatus};
+use kanjo_types::membership::{MemberKind, MembershipChange};
 use kanjo_types::quorum::{FinalityMode, Quorum, QuorumRules};
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -116,14 +117,13 @@ pub fn check_disaster_recovery(genesis: &kanjo_types::Genesis) -> bool {
 }
 
 /// Warns if removing a member lowers the floor, or leaves no voter to spare.
-pub fn warn_about_removal(forecast: &Forecast) {
-    let before = forecast.before.quorum_rules.floor;
-    let after = forecast.after.quorum_rules.floor;
+pub fn warn_about_removal(membership: &Membership, removal: &MembershipChange) {
+    let Some(next) = forecast(membership, [removal], membership.rules) else { return };
+    let (before, after) = (membership.rules.floor, next.rules.floor);
     if after != before {
         note(&format!("warning: this removal lowers the quorum floor from {before} to {after}"));
     }
-    let voters = forecast.after.nodes.iter().filter(|node| node.status == MemberStatus::Voting);
-    if count(voters.map(|node| node.kind)).signers == after.signers {
+    if next.count_voters(|_| true).signers == after.signers {
         note(&format!("warning: the floor of {after} will need every remaining voter"));
     }
 }

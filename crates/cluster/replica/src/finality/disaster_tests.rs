@@ -32,7 +32,7 @@ fn signed_with(signer: u16, header: &Header) -> Certificate {
 /// Returns the block in which member 1 removes the others, with the certificate of `signer`.
 fn recovery(fixture: &mut Fixture, signer: Option<u16>) -> TestBlock {
     let (floor, reason) = (Some(Quorum::ONE), String::new());
-    let notice = Notice::Recover { keep: vec![1], admit: Vec::new(), floor, reason };
+    let notice = Notice::Recover { keep: vec![1], admit: Vec::new(), floor, reason, binary: None };
     let (produced, _) = fixture.next_notice(1, notice, Vec::new());
     let block = decode_block(&produced.bytes, produced.header.chain).unwrap();
     let certificate =

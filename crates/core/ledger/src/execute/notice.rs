@@ -4,7 +4,7 @@
 
 use crate::execute::Ledger;
 use crate::ops::governance::membership::{
-    NoticeError, has_executing_voter, recover, set_status, successor,
+    NoticeError, allow_recovered, has_executing_voter, recover, set_status, successor,
 };
 use crate::state::{BlockContext, State};
 use kanjo_types::block::{Certificate, Vote};
@@ -86,9 +86,10 @@ impl State {
                 let reason = format!("voted for another header at height {height}");
                 set_status(&mut next, vote.voter, MemberStatus::Quarantined, &reason);
             }
-            Notice::Recover { keep, admit, floor, reason } => {
+            Notice::Recover { keep, admit, floor, reason, binary } => {
                 let genesis = self.settings.genesis_membership.rules;
                 recover(&mut next, keep, admit, *floor, reason, genesis)?;
+                binary.inspect(|binary| allow_recovered(&mut next, *binary));
             }
             Notice::Support { member, protocol } => {
                 use MemberStatus::{Ejected, Left, Standby, Voting};

@@ -27,7 +27,7 @@ use kanjo_types::governors::Governors;
 use kanjo_types::membership::{MemberKind, Membership, NodeCertificate, Notice};
 use kanjo_types::quorum::Quorum;
 use kanjo_types::stored::{Block, decode_block, encode_block};
-use kanjo_types::{Certificate, Genesis, codec};
+use kanjo_types::{Certificate, Genesis, Hash, codec};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -45,6 +45,8 @@ pub struct DisasterRequest {
     pub floor: Option<Quorum>,
     /// The reason, which the ledger records.
     pub reason: String,
+    /// The binary that the members will run. The plan allows it, unless the ledger does already.
+    pub binary: Option<Hash>,
 }
 
 /// The locked logs of a stopped member.
@@ -113,7 +115,7 @@ pub fn apply(
     let mut survivor = Survivor::open(dir)?;
     let [first, last] = plan.check(&survivor.genesis)?;
     plan.check_signatures(&survivor.genesis)?;
-    let Notice::Recover { keep, admit, floor, reason } = plan.notice.clone() else {
+    let Notice::Recover { keep, admit, floor, reason, binary } = plan.notice.clone() else {
         return Err(DisasterError::Malformed("its notice is not a recovery"));
     };
     let named = keep.first().and_then(|number| plan.membership.member(*number));
@@ -137,7 +139,7 @@ pub fn apply(
         return Err(DisasterError::OtherHistory(height));
     }
     let computed =
-        survivor.continue_to(height, DisasterRequest { admit, floor, reason }, progress)?;
+        survivor.continue_to(height, DisasterRequest { admit, floor, reason, binary }, progress)?;
     let signed: Vec<_> = plan.headers.iter().filter(|it| it.header.height >= next).collect();
     let differs = |(ours, theirs): &(&SignedHeader, &&SignedHeader)| {
         (&ours.header, ours.certificate.epoch) != (&theirs.header, theirs.certificate.epoch)
@@ -191,9 +193,7 @@ impl<'a> Survivor<'a> {
         let id = self.genesis.chain_id();
         let disk = Arc::new(ReadOnlyDisk) as Arc<dyn Disk>;
         let logs = MemberLogs::open(self.dir, &disk, id, self.log.reader()).map_err(storage)?;
-        let data = self.dir.to_owned();
-        let segment_bytes = LogOptions::default().segment_bytes;
-        let files = SnapshotFiles { disk, data, chain: id, segment_bytes, memory_bytes: 0 };
+        let files = SnapshotFiles::read_only(self.dir, disk, id);
         let audited = Auditor::at_last_certificate(&logs, &files, &self.genesis, progress);
         let (mut auditor, mut chain) = audited.map_err(DisasterError::Invalid)?;
         let own = auditor.membership().numbered().find(|it| it.1.certificate == self.certificate);
@@ -230,8 +230,9 @@ impl<'a> Survivor<'a> {
             checked.map_err(|it| DisasterError::Invalid(Finding { height: Some(index), ..it }))?;
             headers.push(SignedHeader { header, certificate });
         }
-        let DisasterRequest { admit, floor, reason } = request;
-        let notice = Notice::Recover { keep: vec![number], admit, floor, reason };
+        let DisasterRequest { admit, floor, reason, binary } = request;
+        let binary = binary.filter(|it| !auditor.membership().allows(it));
+        let notice = Notice::Recover { keep: vec![number], admit, floor, reason, binary };
         let certificate = unsigned(&auditor);
         let (block, membership) = match auditor
             .record(chain.empty(number), notice.clone())

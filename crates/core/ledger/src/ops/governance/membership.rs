@@ -25,7 +25,7 @@
 use crate::state::BlockContext;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::membership::{
-    CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Member, MemberStatus, Membership,
+    CertificateError, MEASUREMENTS_MAX, MEMBERS_MAX, Measurement, Member, MemberStatus, Membership,
     MembershipChange, NodeCertificate, Notice, NoticeSignature,
 };
 use kanjo_types::outcome::{Refusal, ResultCode};
@@ -34,7 +34,7 @@ use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Entry, decode_signed};
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Operation, protocol};
+use kanjo_types::{Hash, Operation, protocol};
 
 /// The reason why a notice was rejected. The ledger is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -375,6 +375,28 @@ pub(crate) fn recover(
         Some(_) => apply(next, MembershipChange::SetFloor { floor, reason: reason.to_owned() }),
         None => Ok(()),
     }
+}
+
+/// Allows the binary that a recovery names, whatever else the list holds.
+pub(crate) fn allow_recovered(next: &mut Membership, binary_hash: Hash) {
+    if !next.allows(&binary_hash) {
+        next.measurements.drain(..usize::from(next.measurements.len() >= MEASUREMENTS_MAX));
+        next.measurements.push(Measurement { binary_hash, note: "disaster recovery".to_owned() });
+    }
+}
+
+/// Returns the members, binaries and quorum rules that `changes` would leave, or `None` if the
+/// ledger would reject them. `genesis` are the quorum rules of the genesis.
+pub fn forecast<'a>(
+    membership: &Membership,
+    changes: impl IntoIterator<Item = &'a MembershipChange>,
+    genesis: QuorumRules,
+) -> Option<Membership> {
+    let mut next = membership.clone();
+    for by in changes {
+        check_references(&next, by).and_then(|()| change(&mut next, by, genesis)).ok()?;
+    }
+    Some(next).filter(|next| has_executing_voter(next) && next.is_quorum(|_| true))
 }
 
 /// Checks that the governors signed, or an operator if there are none, as on a standalone ledger.

@@ -138,7 +138,13 @@ pub fn notices() -> Vec<(&'static str, Operation)> {
         certificate: certificate(),
     };
     let (admit, floor) = (vec![node()], Some(Quorum::ONE));
-    let recover = Notice::Recover { keep: vec![1], admit, floor, reason: "flood".to_owned() };
+    let recover = Notice::Recover {
+        keep: vec![1],
+        admit,
+        floor,
+        reason: "flood".to_owned(),
+        binary: Some(kanjo_types::Hash([7; 32])),
+    };
     vec![
         ("apply_notice: leave", take(Notice::Leave { member: 1 }, &[1])),
         ("apply_notice: rejoin", take(Notice::Rejoin { member: 1 }, &[1])),
