@@ -80,6 +80,13 @@ pub fn posting_labels<H: History>(
     wanted: &[u32],
 ) -> Result<PostingLabels, H::Error> {
     let mut labels = PostingLabels::new();
+    // Without this set, each operation that has no label would search the rest of the batch.
+    let labelled: BTreeSet<u32> = (body.operations.iter())
+        .filter_map(|operation| match operation.as_label()?.0 {
+            LabelTarget::Operation(index) => Some(index),
+            LabelTarget::User(_) | LabelTarget::Wallet(_) => None,
+        })
+        .collect();
     let mut previous: Option<(&Posting, PostingLabel)> = None;
     for &number in wanted {
         let is_fee = postings.get(number as usize).is_some_and(|it| it.kind == PostingKind::Fee);
@@ -92,7 +99,8 @@ pub fn posting_labels<H: History>(
         let label = match previous.take().filter(|(other, _)| is_alike(other)) {
             Some((_, label)) => label,
             None => {
-                let own = own_label(history, body, posting.operation);
+                let index = labelled.get(&posting.operation);
+                let own = index.and_then(|index| own_label(history, body, *index));
                 let inherited = inherited(history, entry, body, posting)?;
                 // Whoever pays a request is a stranger, and must not hide the payee's order number.
                 let yields = |own: &Arc<OperationLabel>| {

@@ -38,6 +38,7 @@ impl Auditor {
         let steps = manifest.memberships.iter().filter(|step| step.at.certificate.is_recovery());
         let recoveries = steps.map(|step| light_client.check(&step.at));
         self.recoveries = recoveries.collect::<Result<_, _>>().map_err(InvalidSnapshot::from)?;
+        self.earlier_transactions = manifest.transactions;
         self.last = Some((header.hash(), header.clone()));
         (self.light_client, self.genesis_block) = (light_client, None);
         Ok(SnapshotReport { height: header.height, rows: manifest.rows() })

@@ -183,6 +183,8 @@ impl EventScan<'_> {
         let source = Source { ledger, entry, body: &body, timeline };
         let mut facts = self.select(source);
         facts.retain(|fact| fact.event.id > after);
+        // A batch spans many pages. The one event too many tells the caller that the page is full.
+        facts.truncate(self.events_max.saturating_add(1));
         if facts.is_empty() {
             return Ok(Vec::new());
         }

@@ -74,7 +74,7 @@ fn snapshot_version(
     let version = version.map_err(|error| HistoryError::Snapshot(error.into()))?;
     let Some(version) = version.filter(|it| it.location() == at) else { return Ok(None) };
     let genesis = &base.manifest.genesis.header;
-    let (time_ms, transaction_id) = match version.transaction {
+    let (time_ms, transaction_id) = match version.written_by {
         Some(by) => (by.time_ms, by.id),
         None => (genesis.time_ms, TransactionId(genesis.chain.0)),
     };

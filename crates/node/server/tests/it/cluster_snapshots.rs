@@ -531,6 +531,83 @@ fn a_transfer_survives_wrong_staged_blocks_and_a_crash_at_every_step_of_its_inst
     assert!(audit::verify(&cluster.members[2].dir, &mut |_| {}).unwrap().ok);
 }
 
+#[test]
+fn a_snapshot_holds_the_record_of_a_large_batch_once() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    let holds = place_holds(&mut cluster, leader, 2_000);
+    let placed = cluster.tip(leader).0;
+    pay(&mut cluster, leader, 80);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "all have a snapshot", |it| {
+        (0..3).all(|n| newest_snapshot(it, n).is_some_and(|(height, _)| height > placed))
+    });
+    let joiner = (leader + 1) % 3;
+    wipe(&mut cluster, joiner);
+    cluster.start(joiner);
+    assert_joins(&mut cluster, joiner);
+    post_holds(&mut cluster, leader, &holds[..10]);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop_all();
+
+    let bytes = |dir: &Path| {
+        let options = LogOptions { segment_bytes: 1 << 20, first_height: 0 };
+        let chain = cluster.genesis.chain_id().0.0;
+        let log = BlockLog::open(Arc::new(RealDisk), dir, chain, options).unwrap().0;
+        log.reader().iter_from(0).map(|it| it.unwrap().bytes.len()).sum::<usize>()
+    };
+    let snapshot = bytes(&newest_snapshot(&cluster, leader).unwrap().1.join("chunks"));
+    let log = bytes(&cluster.members[leader].dir.join("log"));
+    assert!(snapshot < 3 * log, "a snapshot of {snapshot} bytes for a log of {log}");
+    assert!(audit::verify(&cluster.members[joiner].dir, &mut |_| {}).unwrap().ok);
+}
+
+/// Starts a proxy to `target` that passes 5 Mbit/s in each direction of each connection.
+fn narrow_proxy(target: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let copy = |mut from: TcpStream, mut to: TcpStream| {
+        std::thread::spawn(move || {
+            let mut buffer = [0; 8 << 10];
+            while let Ok(count @ 1..) = from.read(&mut buffer)
+                && to.write_all(&buffer[..count]).is_ok()
+            {
+                std::thread::sleep(Duration::from_micros(8 * count as u64 / 5));
+            }
+            let _ = to.shutdown(Shutdown::Both);
+        });
+    };
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            copy(near.try_clone().unwrap(), far.try_clone().unwrap());
+            copy(far, near);
+        }
+    });
+    address
+}
+
+#[test]
+fn large_transactions_become_final_and_a_follower_catches_up_on_narrow_links() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.options.eject_after = Duration::from_secs(3_600);
+    for peer in cluster.genesis.voters.iter().map(|voter| voter.certificate()) {
+        cluster.options.peer_via.insert(peer.name, narrow_proxy(peer.address));
+    }
+    cluster.start_all();
+    let absent = (cluster.wait_leader() + 1) % 3;
+    cluster.stop(absent);
+    let leader = cluster.wait_leader();
+    for _ in 0..2 {
+        place_holds(&mut cluster, leader, 5_000);
+    }
+    cluster.start(absent);
+    cluster.assert_agree(TIMEOUT);
+    cluster.stop_all();
+}
+
 /// Starts a proxy to `target` that passes small responses, and trickles from the first large one
 /// on. Returns its address, and whether it has begun to trickle.
 fn slow_proxy(target: String) -> (String, Arc<AtomicBool>) {

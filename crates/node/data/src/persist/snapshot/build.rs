@@ -9,6 +9,7 @@ use super::format::{
     partition_roots, tree_index,
 };
 use super::rows::{TreeRows, key_of};
+use super::shared::SharedRecords;
 use super::window::{Recent, WindowWriter};
 use super::{
     InvalidSnapshot, Snapshot, SnapshotError, SnapshotFiles, append_chunks, io_error, remove_dir,
@@ -41,7 +42,7 @@ const HASHES_PER_ROW: u64 = 16;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What one transaction, or the genesis, wrote to one tree: each record with the key of the row
-/// that it retired.
+/// that it retired. A shared transaction's own record is left out.
 type Change = (Option<TransactionRecord>, Vec<(Record, Option<RowKey>)>);
 
 /// The state tree of one table in one partition. They sort by partition, as in a snapshot.
@@ -142,15 +143,18 @@ impl Compaction<'_> {
             history: Vec::new(),
             roots: partition_roots(&StateTree::new()),
             ranges: Vec::new(),
+            shared: Vec::new(),
         };
         if let Some(Snapshot { manifest: previous, .. }) = self.previous {
             manifest.memberships.clone_from(&previous.memberships);
             manifest.voters = previous.voters.clone();
             manifest.transactions = previous.transactions;
         }
+        self.files.check_space(0)?;
         let log = self.files.open_chunks(dir)?;
-        let mut writer = ChunkWriter { log, pending: Vec::new(), manifest };
-        let changed = self.split_changes(dir, &mut writer.manifest)?;
+        let mut shared = SharedRecords::create(dir, self.previous)?;
+        let mut writer = ChunkWriter { files: self.files, log, pending: Vec::new(), manifest };
+        let changed = self.split_changes(dir, &mut writer.manifest, &mut shared)?;
         for from in (0..height).step_by(HISTORY_CHUNK_LEN as usize) {
             let hashes = self.blocks.header_hashes(from..height.min(from + HISTORY_CHUNK_LEN))?;
             let leaves: Vec<Hash> = hashes.iter().copied().map(Hash).collect();
@@ -163,11 +167,13 @@ impl Compaction<'_> {
         for (done, tree) in trees.iter().enumerate() {
             self.check_running()?;
             match self.previous.filter(|_| !changed.contains(tree)) {
-                Some(previous) => writer.copy_tree(previous, *tree)?,
+                Some(previous) => writer.copy_tree(previous, *tree, &mut shared)?,
                 None => {
                     let storage = TemporaryStore::storage(dir, self.files.memory_bytes);
                     let rows = || self.rows_of(dir, *tree, TreeRows::new(&storage));
-                    storage.guard(|| writer.write_tree(*tree, rows()?, self.is_stopping))??;
+                    storage.guard(|| {
+                        writer.write_tree(*tree, rows()?, &mut shared, self.is_stopping)
+                    })??;
                 }
             }
             if Instant::now() >= report_at {
@@ -178,8 +184,12 @@ impl Compaction<'_> {
         (0..PARTITIONS)
             .try_for_each(|it| std::fs::remove_file(changes_path(dir, it)))
             .map_err(io_error(dir))?;
-        let ChunkWriter { mut log, pending, manifest } = writer;
-        append_chunks(&mut log, &pending)?;
+        shared.finish(|summary, record| {
+            writer.manifest.shared.push(summary);
+            writer.push(record)
+        })?;
+        writer.write_pending()?;
+        let ChunkWriter { log, manifest, .. } = writer;
         drop(log);
         manifest.verify(self.genesis)?;
         self.files.write(&dir.join("manifest"), &codec::to_bytes(&manifest))?;
@@ -200,6 +210,7 @@ impl Compaction<'_> {
         if let Some(previous) = self.previous {
             for (number, _) in chunks_of(previous, tree) {
                 self.check_running()?;
+                self.files.check_space(0)?;
                 let versions = previous.linked_versions(number)?;
                 versions.into_iter().for_each(|(version, next)| rows.carry_over(version, next));
             }
@@ -219,7 +230,12 @@ impl Compaction<'_> {
 
     /// Writes the rows of the new blocks to one file per partition, and adds to `manifest` what
     /// else those blocks changed. Returns the trees that they changed.
-    fn split_changes(&self, dir: &Path, manifest: &mut Manifest) -> Result<Trees, SnapshotError> {
+    fn split_changes(
+        &self,
+        dir: &Path,
+        manifest: &mut Manifest,
+        shared: &mut SharedRecords<'_>,
+    ) -> Result<Trees, SnapshotError> {
         let create = |at| File::create(changes_path(dir, at)).map(BufWriter::new);
         let files: io::Result<Vec<_>> = (0..PARTITIONS).map(create).collect();
         let mut changes = Changes { files: files.map_err(io_error(dir))?, trees: Trees::new() };
@@ -231,6 +247,7 @@ impl Compaction<'_> {
         }
         for height in self.previous.map_or(0, |it| it.height() + 1)..=manifest.height() {
             self.check_running()?;
+            self.files.check_space(0)?;
             let block = self.blocks.read(height)?;
             manifest.transactions += u64::from(block.header.transactions);
             manifest.memberships.extend(membership_proof(&block));
@@ -247,7 +264,9 @@ impl Compaction<'_> {
                 if entry.rows.iter().any(|row| row.record.transaction() != entry.hash) {
                     return Err(HistoryError::NoSuchVersion { height }.into());
                 }
-                changes.write(Some(&entry.record), &entry.rows).map_err(io_error(dir))?;
+                let is_shared = entry.rows.len() > 1 && shared.add(&entry.record, entry.hash)?;
+                let record = Some(&entry.record).filter(|_| !is_shared);
+                changes.write(record, &entry.rows).map_err(io_error(dir))?;
             }
         }
         window.map(WindowWriter::finish).transpose()?;
@@ -311,18 +330,24 @@ fn read_change(file: &mut BufReader<File>, table: Table) -> io::Result<Option<Ch
 }
 
 /// Writes chunks in order, and records them in the manifest.
-struct ChunkWriter {
+struct ChunkWriter<'a> {
+    files: &'a SnapshotFiles,
     log: BlockLog,
     pending: Vec<Vec<u8>>,
     manifest: Manifest,
 }
 
-impl ChunkWriter {
+impl ChunkWriter<'_> {
     fn push(&mut self, chunk: Vec<u8>) -> Result<(), SnapshotError> {
         self.pending.push(chunk);
         if self.pending.iter().map(Vec::len).sum::<usize>() < PENDING_BYTES_MAX {
             return Ok(());
         }
+        self.write_pending()
+    }
+
+    fn write_pending(&mut self) -> Result<(), SnapshotError> {
+        self.files.check_space(self.pending.iter().map(Vec::len).sum())?;
         append_chunks(&mut self.log, &std::mem::take(&mut self.pending))
     }
 
@@ -333,11 +358,18 @@ impl ChunkWriter {
     }
 
     /// Copies a tree that has not changed.
-    fn copy_tree(&mut self, previous: &Snapshot, tree: TreeId) -> Result<(), SnapshotError> {
+    fn copy_tree(
+        &mut self,
+        previous: &Snapshot,
+        tree: TreeId,
+        shared: &mut SharedRecords<'_>,
+    ) -> Result<(), SnapshotError> {
         self.set_root(tree, previous.manifest.roots.get(tree.index()).copied());
         for (number, range) in chunks_of(previous, tree) {
             self.manifest.ranges.push(*range);
-            self.push(previous.chunk(number)?)?;
+            let bytes = previous.chunk(number)?;
+            shared.note_rows(&bytes)?;
+            self.push(bytes)?;
         }
         Ok(())
     }
@@ -346,6 +378,7 @@ impl ChunkWriter {
         &mut self,
         tree: TreeId,
         mut rows: TreeRows,
+        shared: &mut SharedRecords<'_>,
         is_stopping: &dyn Fn() -> bool,
     ) -> Result<(), SnapshotError> {
         let TreeId { partition, table } = tree;
@@ -365,6 +398,7 @@ impl ChunkWriter {
             });
             let (end, bytes) = guaranteed(chunk, "a single leaf is always encoded");
             self.manifest.ranges.push(ChunkRange { partition, table, first, count: end - first });
+            shared.note_rows(&bytes)?;
             self.push(bytes)?;
             first = end;
         }

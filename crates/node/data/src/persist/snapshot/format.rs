@@ -8,6 +8,7 @@
 //! # Invariants
 //! - Once the manifest has verified, each chunk verifies on its own.
 //! - The chunks of a manifest that all verify hold every header hash and every row, in slot order.
+//! - What the manifest says of a [`SharedTransaction`] is proven only once its chunk has verified.
 
 use crate::persist::read_only::is_cluster;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -21,12 +22,12 @@ use kanjo_proof::state::{self, Leaf, StateTree, TREES};
 use kanjo_types::codec::{self, DecodeError};
 use kanjo_types::record::{PARTITIONS, RowKey, TransactionRecord};
 use kanjo_types::stored::Location;
-use kanjo_types::{ChainId, Genesis, Hash, Record, Table};
+use kanjo_types::{Genesis, Hash, Record, Table, TransactionId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The version of the format.
-pub(crate) const FORMAT: u8 = 1;
+pub(crate) const FORMAT: u8 = 2;
 /// Header hashes in a history chunk; the last one may hold fewer.
 pub const HISTORY_CHUNK_LEN: u64 = 8_192;
 /// Maximum number of leaves in a state chunk.
@@ -130,7 +131,28 @@ pub(crate) fn partition_roots(trees: &StateTree) -> Vec<Hash> {
         .collect()
 }
 
-/// The description of a snapshot. Its chunks are numbered from 0: the history, then the state.
+/// What a row needs of the transaction that wrote it. A large record is shared: it has a chunk of
+/// its own, and the manifest holds this summary. Otherwise every chunk with one of its thousands of
+/// rows would repeat it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct SharedTransaction {
+    /// The hash of the record.
+    pub hash: Hash,
+    pub id: TransactionId,
+    pub height: u64,
+    pub position: u32,
+    pub time_ms: u64,
+}
+
+impl SharedTransaction {
+    pub(super) fn of(record: &TransactionRecord, hash: Hash) -> Self {
+        let TransactionRecord { id, height, position, time_ms, .. } = *record;
+        Self { hash, id, height, position, time_ms }
+    }
+}
+
+/// The description of a snapshot. Its chunks are numbered from 0: the history, the state, and then
+/// the shared transactions.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Manifest {
     pub(crate) format: u8,
@@ -150,6 +172,8 @@ pub struct Manifest {
     pub(crate) roots: Vec<Hash>,
     /// The state chunks, by partition, table and slot. An empty tree has none.
     pub(crate) ranges: Vec<ChunkRange>,
+    /// The shared transactions, in ascending order of their hashes.
+    pub(crate) shared: Vec<SharedTransaction>,
 }
 
 /// Returns the RFC 6962 root over the roots of equally large subtrees.
@@ -181,7 +205,7 @@ impl Manifest {
             codec::take_within(&mut &*bytes, codec::DECODED_BYTES_ALLOWED).ok()?;
         kanjo_types::protocol::check(memberships.last()?.membership.protocol).err()?;
         let voters = StoredEntry { height: 0, bytes: Vec::new() };
-        let (transactions, history, roots, ranges) = Default::default();
+        let (transactions, history, roots, ranges, shared) = Default::default();
         Some(Self {
             format,
             at,
@@ -192,6 +216,7 @@ impl Manifest {
             history,
             roots,
             ranges,
+            shared,
         })
     }
 
@@ -200,9 +225,15 @@ impl Manifest {
         self.at.header.height
     }
 
-    /// Returns the number of chunks, of history and of rows together.
+    /// Returns the number of chunks of all kinds.
     pub fn chunks(&self) -> u64 {
-        (self.history.len() + self.ranges.len()) as u64
+        (self.history.len() + self.ranges.len() + self.shared.len()) as u64
+    }
+
+    /// Returns the shared transaction whose record has this hash, and the number of its chunk.
+    pub(super) fn shared(&self, hash: Hash) -> Option<(SharedTransaction, u64)> {
+        let at = self.shared.binary_search_by_key(&hash, |it| it.hash).ok()?;
+        Some((*self.shared.get(at)?, (self.history.len() + self.ranges.len() + at) as u64))
     }
 
     pub(crate) fn rows(&self) -> u64 {
@@ -212,8 +243,8 @@ impl Manifest {
 
     /// Returns whether both have the same chunks. Certificates may differ in their votes.
     pub fn has_same_chunks(&self, other: &Self) -> bool {
-        (&self.at.header, &self.history, &self.ranges)
-            == (&other.at.header, &other.history, &other.ranges)
+        (&self.at.header, &self.history, &self.ranges, &self.shared)
+            == (&other.at.header, &other.history, &other.ranges, &other.shared)
     }
 
     /// Returns the numbers and ranges of the state chunks.
@@ -265,6 +296,8 @@ impl Manifest {
                 && self.transactions / header.height <= u64::from(u32::MAX),
             "its Raft configuration or its transaction count is beyond its height",
         )?;
+        let is_sorted = self.shared.is_sorted_by(|a, b| a.hash < b.hash);
+        ensure(is_sorted, "its shared transactions are not in order")?;
         let scratch = StateTree::new();
         let mut expected = partition_roots(&scratch);
         ensure(self.roots.len() == expected.len(), "it lacks partition roots")?;
@@ -307,7 +340,9 @@ fn tile_a_tree(ranges: &[ChunkRange]) -> bool {
 #[derive(Debug, Clone)]
 pub(crate) struct Version {
     pub record: Record,
-    /// The record of the transaction that wrote it; `None` for a row of the genesis.
+    /// The transaction that wrote it; `None` for a row of the genesis.
+    pub written_by: Option<SharedTransaction>,
+    /// That transaction's record, unless it is shared.
     pub transaction: Option<Arc<TransactionRecord>>,
 }
 
@@ -315,8 +350,8 @@ impl Version {
     /// Returns the location of this version in the log. Execution depends on it, and the state root
     /// covers it only through the hash of the transaction's record.
     pub(crate) fn location(&self) -> Location {
-        let at = |by: &TransactionRecord| Location { height: by.height, position: by.position };
-        self.transaction.as_deref().map(at).unwrap_or_default()
+        let at = |by: SharedTransaction| Location { height: by.height, position: by.position };
+        self.written_by.map(at).unwrap_or_default()
     }
 }
 
@@ -325,7 +360,7 @@ impl Version {
 pub(crate) struct StateChunk {
     /// The row of each leaf but the bound leaf.
     pub records: Vec<Record>,
-    /// The records of the transactions that wrote them, each once.
+    /// The records of the transactions that wrote them, each once, except the shared ones.
     pub transactions: Vec<TransactionRecord>,
     /// The next key of each leaf.
     pub next: Vec<RowKey>,
@@ -335,16 +370,19 @@ pub(crate) struct StateChunk {
 
 impl StateChunk {
     /// Pairs the records with their transactions. Returns `None` if one is missing.
-    pub(crate) fn into_versions(self, chain: ChainId) -> Option<Vec<Version>> {
+    pub(crate) fn into_versions(self, manifest: &Manifest) -> Option<Vec<Version>> {
         let hashes = TransactionRecord::hashes(self.transactions.iter());
         let by_hash: BTreeMap<Hash, _> =
             hashes.into_iter().zip(self.transactions.into_iter().map(Arc::new)).collect();
         let version = |record: Record| {
-            let transaction = match record.transaction() {
-                hash if hash == chain.0 => None,
-                hash => Some(by_hash.get(&hash)?.clone()),
+            let hash = record.transaction();
+            let transaction = by_hash.get(&hash).cloned();
+            let written_by = match &transaction {
+                _ if hash == manifest.at.header.chain.0 => None,
+                Some(transaction) => Some(SharedTransaction::of(transaction, hash)),
+                None => Some(manifest.shared(hash)?.0),
             };
-            Some(Version { record, transaction })
+            Some(Version { record, written_by, transaction })
         };
         self.records.into_iter().map(version).collect()
     }
@@ -374,10 +412,20 @@ impl ChunkVerifier<'_> {
             }
             None => match manifest.ranges.get(at - manifest.history.len()) {
                 Some(range) => self.verify_state(range, bytes),
-                None => Err("the manifest has no such chunk"),
+                None => {
+                    self.verify_shared(at - manifest.history.len() - manifest.ranges.len(), bytes)
+                }
             },
         };
         checked.map_err(|why| InvalidSnapshot::Chunk { number, why })
+    }
+
+    fn verify_shared(&self, at: usize, bytes: &[u8]) -> Result<(), &'static str> {
+        let listed = self.manifest.shared.get(at).ok_or("the manifest has no such chunk")?;
+        let record: TransactionRecord =
+            codec::from_bytes(bytes).map_err(|_| "it does not decode")?;
+        let is_listed = SharedTransaction::of(&record, record.hash()) == *listed;
+        is_listed.then_some(()).ok_or("it is not the transaction that the manifest lists")
     }
 
     fn verify_state(&mut self, range: &ChunkRange, bytes: &[u8]) -> Result<(), &'static str> {
@@ -399,7 +447,7 @@ impl ChunkVerifier<'_> {
         if !self.leads_to_state_root(range, &leaves, &chunk.siblings) {
             return Err("its rows do not match the certified state root");
         }
-        let versions = chunk.into_versions(self.manifest.at.header.chain);
+        let versions = chunk.into_versions(self.manifest);
         versions.map(drop).ok_or("it lacks the transaction that wrote one of its rows")
     }
 

@@ -34,13 +34,14 @@ impl Snapshot {
         for (done, (number, _)) in chunks.iter().enumerate() {
             for (version, next) in self.linked_versions(*number)? {
                 // A row of the genesis has no transaction, and is not finished.
-                let time_ms = version.transaction.as_ref().map_or(0, |by| by.time_ms);
+                let time_ms = version.written_by.map_or(0, |by| by.time_ms);
                 ledger.state_mut().restore(&version.record, version.location(), time_ms, next);
             }
             settle(ledger);
             if done % PROGRESS_CHUNKS == PROGRESS_CHUNKS - 1 {
                 tracing::info!(done, chunks = chunks.len(), "loading the snapshot");
             }
+            crate::start_progress::report("loading the snapshot", done as u64, chunks.len() as u64);
         }
         Ok(())
     }

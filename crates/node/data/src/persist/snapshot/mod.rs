@@ -24,6 +24,7 @@ pub mod build;
 pub mod format;
 pub mod load;
 mod rows;
+mod shared;
 pub mod staging;
 pub mod window;
 
@@ -101,6 +102,9 @@ pub enum SnapshotError {
     /// Its rows could not be indexed.
     #[error(transparent)]
     Index(#[from] IndexError),
+    /// The disk has no space for it besides the reserve for operators.
+    #[error("it would take the disk space that is reserved for operators")]
+    Reserve,
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
@@ -128,6 +132,8 @@ pub struct SnapshotFiles {
     pub segment_bytes: u64,
     /// The memory for building a snapshot, in bytes.
     pub memory_bytes: usize,
+    /// The free disk space that building one must leave, in bytes.
+    pub reserve_bytes: u64,
 }
 
 impl SnapshotFiles {
@@ -135,7 +141,21 @@ impl SnapshotFiles {
     pub fn new(config: &Config, disk: Arc<dyn Disk>, chain: ChainId) -> Self {
         let segment_bytes = config.segment_bytes;
         let memory_bytes = config.cache_shares().snapshot;
-        Self { disk, data: config.data.clone(), chain, segment_bytes, memory_bytes }
+        // The margin covers what a build and the logs write between two checks.
+        let reserve_bytes = config.disk_reserve() + config.disk_reserve().min(32 << 20) / 2;
+        Self { disk, data: config.data.clone(), chain, segment_bytes, memory_bytes, reserve_bytes }
+    }
+
+    /// Describes the snapshots in the data directory `dir`, for a caller that builds none.
+    pub fn read_only(dir: &Path, disk: Arc<dyn Disk>, chain: ChainId) -> Self {
+        let (data, segment_bytes) = (dir.to_owned(), LogOptions::default().segment_bytes);
+        Self { disk, data, chain, segment_bytes, memory_bytes: 0, reserve_bytes: 0 }
+    }
+
+    fn check_space(&self, bytes: usize) -> Result<(), SnapshotError> {
+        let needed = self.reserve_bytes + bytes as u64;
+        let is_short = crate::persist::data::disk_free(&self.data).is_some_and(|it| it < needed);
+        if is_short { Err(SnapshotError::Reserve) } else { Ok(()) }
     }
 
     fn root(&self) -> PathBuf {
@@ -231,8 +251,13 @@ impl SnapshotFiles {
     }
 
     fn open_chunks(&self, dir: &Path) -> Result<BlockLog, SnapshotError> {
-        let segment_bytes = self.segment_bytes.min(SEGMENT_BYTES_MAX);
+        let segment_bytes = self.file_bytes();
         self.open_log(&dir.join("chunks"), LogOptions { segment_bytes, first_height: 0 })
+    }
+
+    /// Returns the size of a file of chunks, in bytes.
+    pub fn file_bytes(&self) -> u64 {
+        self.segment_bytes.min(SEGMENT_BYTES_MAX)
     }
 
     /// Durably replaces the file at `path`.
@@ -359,9 +384,7 @@ impl Snapshot {
         let decode = |mut chunk: StateChunk| {
             // The first leaf may be the bound leaf, which has no row.
             let next = chunk.next.split_off(chunk.next.len().checked_sub(chunk.records.len())?);
-            Some(
-                chunk.into_versions(self.manifest.at.header.chain)?.into_iter().zip(next).collect(),
-            )
+            Some(chunk.into_versions(&self.manifest)?.into_iter().zip(next).collect())
         };
         let versions = codec::from_bytes(&self.chunk(number)?).ok().and_then(decode);
         Ok(versions.ok_or(InvalidSnapshot::Chunk { number, why: "it does not decode" })?)

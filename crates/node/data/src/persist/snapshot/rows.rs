@@ -41,7 +41,7 @@ pub(super) fn key_of(record: &Record) -> (Table, RowKey) {
     guaranteed(record.table_and_key(), "a decoded block and a verified chunk hold only rows")
 }
 
-/// A row, and the transaction that wrote it unless it is from the genesis.
+/// A row, and the transaction that wrote it unless that is shared or the genesis.
 type Written = (Record, Option<TransactionKey>);
 
 /// The rows of one partition of one table.
@@ -49,7 +49,6 @@ pub(super) struct TreeRows {
     storage: Arc<Storage>,
     slots: OrderedMap<32, u32>,
     rows: Cache<4, Box<Measured<Written>>>,
-    /// Many rows can share a transaction, whose record can be large.
     transactions: Cache<12, Box<Measured<TransactionRecord>>>,
     newest_transaction: Option<TransactionKey>,
     pub trees: StateTree,
@@ -102,7 +101,11 @@ impl TreeRows {
     }
 
     /// Adds the next row of the previous snapshot, whose leaf names the key `next`.
-    pub(super) fn carry_over(&mut self, Version { record, transaction }: Version, next: RowKey) {
+    pub(super) fn carry_over(
+        &mut self,
+        Version { record, transaction, .. }: Version,
+        next: RowKey,
+    ) {
         let slot = self.leaves();
         let next = Some(next.0.0).filter(|_| next != RowKey::MAX);
         self.slots.restore(key_of(&record).1.0.0, next, slot);

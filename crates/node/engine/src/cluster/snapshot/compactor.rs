@@ -4,6 +4,7 @@
 //! # Invariants
 //! - The heights of snapshots follow from the chain and the interval alone, so members with the
 //!   same interval can stand in for each other during a transfer.
+//! - Members build a snapshot one after the other, so that a quorum never slows down at once.
 //! - A block is deleted only if a snapshot, the state store and the index on disk all cover it, the
 //!   [keeper](kanjo_replica::history::Keeper) has counted its copies, and Raft no longer reads it.
 //! - A certificate is deleted with its block. The header's hash stays.
@@ -18,7 +19,7 @@ use kanjo_node_data::persist::snapshot::build::{Backlog, Compaction};
 use kanjo_node_data::persist::snapshot::{SnapshotError, SnapshotFiles, window_ms};
 use kanjo_node_data::priority::lower_priority;
 use kanjo_node_data::query::reader::Reader;
-use kanjo_replica::history::{History, Peers};
+use kanjo_replica::history::{History, Peers, SCRUB_PAUSE, scrub_time};
 use kanjo_replica::watchdog::peers;
 use kanjo_store::log::Preparer;
 use std::sync::Arc;
@@ -31,8 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay after a failure, such as a full disk.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
-/// The pauses after scrubbing a file of a snapshot, which has at most 8 MiB, and after the last.
-const SCRUB_PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(20)];
+/// The time by which each member begins a snapshot later than the one before it. A ping is faster.
+const TURN_STEP: Duration = Duration::from_millis(800);
+/// The longest wait for the others, because a faulty peer could claim to be building for ever.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The compactor thread.
 #[expect(missing_docs, reason = "names and types describe the rest")]
@@ -60,9 +63,9 @@ impl Compactor {
         let (mut scrubbed_to, mut scrub_at) = (None, Instant::now());
         while !self.health.stopping() {
             if Instant::now() >= scrub_at {
-                let [short, long] = SCRUB_PAUSES;
                 scrubbed_to = self.scrub(scrubbed_to.unwrap_or(0), &mut backlog);
-                scrub_at = Instant::now() + if scrubbed_to.is_some() { short } else { long };
+                let pause = if scrubbed_to.is_some() { Duration::ZERO } else { SCRUB_PAUSE };
+                scrub_at = Instant::now() + scrub_time(self.files.file_bytes(), 0) + pause;
             }
             let mut pause = match self.build_next(&mut backlog) {
                 Ok(true) => Duration::ZERO,
@@ -119,6 +122,22 @@ impl Compactor {
         Ok(tip_ms.saturating_sub(window_ms(&self.reader.genesis)))
     }
 
+    /// Waits until no peer has been building a snapshot for a time that differs between members.
+    fn wait_for_turn(&self) {
+        let (me, began) = (self.cluster.me, Instant::now());
+        let rank = peers(&self.cluster.membership(), me).filter(|peer| *peer < me).count();
+        let (wait, mut quiet_since) = (TURN_STEP * u32::try_from(rank).unwrap_or(0), began);
+        while began.elapsed() < TURN_WAIT_MAX && !self.health.stopping() {
+            let now_ms = self.reader.clock.now().reading().monotonic_ms;
+            if self.cluster.watchdog.lock().peer_builds_snapshot(now_ms) {
+                quiet_since = Instant::now();
+            } else if quiet_since.elapsed() >= wait {
+                return;
+            }
+            self.health.sleep(TURN_STEP / 10);
+        }
+    }
+
     /// Builds the next snapshot if it is due, and returns whether it was.
     fn build_next(&self, backlog: &mut Backlog) -> Result<bool, SnapshotError> {
         let (store, before_ms) = (&self.reader.store, self.expired_before_ms()?);
@@ -133,7 +152,11 @@ impl Compactor {
         if !compaction.count(backlog, self.interval_transactions, before_ms)? {
             return Ok(false);
         }
-        let built = compaction.build(backlog.height)?;
+        self.wait_for_turn();
+        self.cluster.watchdog.lock().builds_snapshot = true;
+        let built = compaction.build(backlog.height);
+        self.cluster.watchdog.lock().builds_snapshot = false;
+        let built = built?;
         store.log.renew_prefix(built.header_hashes());
         let oldest = store.snapshots.push(built);
         *backlog = Backlog::after(backlog.height);
