@@ -382,3 +382,33 @@ fn a_delayed_debit_or_transaction_has_no_effect_after_the_link_has_given_up() {
     assert!(!rig.deliver_held().is_empty());
     assert_eq!(rig.balances(), [DEPOSIT, 0, 0, 0]);
 }
+
+#[test]
+fn an_old_copy_of_the_journal_moves_no_money_until_a_new_journal_begins() {
+    let mut rig = Rig::start("");
+    let issue = |rig: &Rig, key, amount| {
+        let id = rig.client("aiko").issue("asa", key, &yen(amount)).unwrap().id;
+        assert_eq!(rig.outcome(&id).state, State::Completed);
+    };
+    issue(&rig, "first", 10);
+    let [journal, copy, lost] = ["link/journal", "copy", "lost"].map(|name| rig.path(name));
+    assert!(Command::new("cp").arg("-a").args([&journal, &copy]).status().unwrap().success());
+    issue(&rig, "second", 500);
+    rig.kill(Part::Link);
+    std::fs::rename(&journal, lost).unwrap();
+    std::fs::rename(&copy, &journal).unwrap();
+
+    // Without the core banking system the link cannot tell, and accepts the repeat.
+    rig.kill(Part::Core);
+    rig.restart(Part::Link);
+    assert!(!rig.client("aiko").issue("asa", "second", &yen(500)).unwrap().replayed);
+    rig.restart(Part::Core);
+    wait("the link has exited", || rig.client("aiko").status().is_err());
+
+    std::fs::rename(&journal, copy).unwrap();
+    rig.edit("bank.json", |it| it["journal_generation"] = json!(1));
+    rig.restart(Part::Link);
+    issue(&rig, "third", 1);
+    assert_eq!(rig.balances(), [DEPOSIT - 511, 511, 511, 511]);
+    rig.assert_reconciled();
+}

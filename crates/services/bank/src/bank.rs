@@ -7,11 +7,12 @@ use crate::book::{Book, Event, ItemId};
 use crate::config::{Company, Mapping};
 use crate::core_bank::CoreClient;
 use crate::directory::{Configuration, Directory};
+use crate::fence::Fence;
 use crate::journal::DurableState;
 use crate::ledger::{Ledger, Signer};
 use crate::problem::{self, Result, plain, problem};
 use crate::request::{Case, Format, Item, Movement, Request};
-use crate::worker::Delay;
+use crate::worker::{Delay, StepError};
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use kanjo_bank_files::{Decimal, excerpt};
@@ -82,6 +83,10 @@ pub(crate) struct Bank {
     pub steps: RwLock<()>,
     /// Held while the net position is being booked. It is locked after `steps` and before `shared`.
     pub position: Mutex<()>,
+    /// Identifies the journal.
+    pub owner: Hash,
+    /// Held while a mark is made. It is locked after `position` and before `shared`.
+    pub fence: Mutex<Fence>,
 }
 
 impl Bank {
@@ -335,7 +340,11 @@ impl Bank {
         } else {
             let control = self.core.balance(&self.config.settings.core.control_account);
             let is_usable = control.is_ok_and(|it| it.currency == self.config.settings.currency);
-            (!is_usable).then_some(problem::CORE_UNAVAILABLE.1)
+            match is_usable.then(|| self.check_journal()) {
+                Some(Ok(())) => None,
+                Some(Err(StepError::Behind(_))) => Some(problem::JOURNAL_UNAVAILABLE.1),
+                Some(Err(_)) | None => Some(problem::CORE_UNAVAILABLE.1),
+            }
         };
         self.shared.lock().not_ready = not_ready;
         not_ready

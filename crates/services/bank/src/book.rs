@@ -49,6 +49,7 @@ pub(crate) enum Event {
     Stepped { item: ItemId, input: Input, time_ms: u64 },
     PositionChanged(PositionBooking),
     PositionBooked { rejection: Option<String> },
+    Marked,
 }
 
 /// The indexes of one company's requests.
@@ -85,6 +86,9 @@ pub(crate) struct Book {
     pub position_rejection: Option<String>,
     /// The highest block of any transaction of a saga, or of any booking of the net position.
     pub height: u64,
+    /// The number of [marks](crate::fence), and whether the last event is one.
+    pub marks: u64,
+    pub is_marked: bool,
 }
 
 /// Multiplies an amount by one of the factors of an [`Effect`](crate::saga::Effect).
@@ -227,7 +231,9 @@ impl StateMachine for Book {
     type Event = Event;
 
     fn apply(&mut self, event: Event) -> Option<()> {
+        let is_mark = matches!(event, Event::Marked);
         match event {
+            Event::Marked => Some(()),
             Event::Opened(opening) => self.opening.is_none().then(|| {
                 (self.opening, self.height) = (Some(opening), opening.height);
                 self.position = opening.position;
@@ -246,7 +252,10 @@ impl StateMachine for Book {
                 }
                 self.position_rejection = rejection;
             }),
-        }
+        }?;
+        self.marks += u64::from(is_mark);
+        self.is_marked = is_mark;
+        Some(())
     }
 }
 

@@ -77,6 +77,9 @@ pub struct Settings {
     /// The validity of a transaction. One that gets no answer is in doubt for this long.
     #[serde(default = "validity_seconds")]
     pub validity_seconds: u32,
+    /// Raised by one when the journal is lost and a new one begins.
+    #[serde(default)]
+    pub journal_generation: u32,
     /// The core banking system.
     pub core: CoreSettings,
 }
@@ -160,6 +163,7 @@ impl Settings {
             time_zone: utc(),
             operators: BTreeSet::new(),
             validity_seconds: validity_seconds(),
+            journal_generation: 0,
             core: CoreSettings {
                 url: core_url.to_owned(),
                 api_key_file: "core.key".into(),

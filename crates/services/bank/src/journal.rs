@@ -11,7 +11,7 @@ use kanjo_types::hash::{self, Tag};
 use std::path::Path;
 
 const FORMAT: Format = Format {
-    owner: "ledger, token or currency",
+    owner: "ledger, token, currency or journal generation",
     segment_bytes: 16 << 20,
     digest: |event| hash::digest(TAG_EVENT, &[event]),
 };

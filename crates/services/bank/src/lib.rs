@@ -8,7 +8,8 @@
 //! ```
 //! # Invariants
 //! - Every step is in the journal before its successor starts, so each movement happens exactly
-//!   once, whichever process is killed and whichever answer is lost.
+//!   once, whichever process is killed and whichever answer is lost. An old copy of the journal
+//!   moves no money.
 //! - The control account, with what is not booked yet of the net position towards other banks,
 //!   equals the token's supply plus the money in transit.
 //! - The issuer's key creates and destroys tokens, but cannot take any from a company.
@@ -22,6 +23,7 @@ pub mod config;
 pub mod core_bank;
 mod directory;
 mod export;
+mod fence;
 mod http;
 mod import;
 mod journal;
@@ -39,6 +41,7 @@ mod zone_rules;
 pub use client::BankClient;
 pub use core_bank::CoreClient;
 pub use directory::{Configuration, Directory, DirectoryError};
+pub use fence::JournalBehind;
 pub use import::FILE_BYTES_MAX;
 pub use journal::JournalError;
 pub use kanjo_bank_files::Decimal;

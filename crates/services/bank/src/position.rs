@@ -47,6 +47,7 @@ impl Bank {
     fn complete_position(&self) -> Result<(), StepError> {
         let pending = self.shared.lock().journal.state()?.position_booking;
         let Some(pending) = pending else { return Ok(()) };
+        self.mark()?;
         let (key, account) = (pending.key(), &self.config.settings.core.interbank_account);
         let request = self.booking_request(account, Amount(pending.change.unsigned_abs()));
         let answer = match pending.change > 0 {

@@ -229,7 +229,9 @@ impl Bank {
         let mut done = None;
         loop {
             let today = self.today();
-            if done == Some(today) {
+            if let Err(error) = self.check_journal() {
+                tracing::warn!(%error, "cannot confirm that the journal is current");
+            } else if done == Some(today) {
                 self.try_booking_position();
             } else if let Ok(report) = self.reconcile() {
                 let is_saved = self.daily_report(today).is_ok();

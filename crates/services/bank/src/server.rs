@@ -4,6 +4,7 @@ use crate::bank::{Bank, Shared, TAG_REQUEST};
 use crate::book::{Book, Event, Opening};
 use crate::core_bank::CoreClient;
 use crate::directory::{Configuration, Directory, DirectoryError};
+use crate::fence::{Fence, JournalBehind};
 use crate::http;
 use crate::journal::{DurableState, JournalError};
 use crate::ledger::{Ledger, ProvenSupply, Signer};
@@ -65,6 +66,9 @@ pub enum StartError {
     /// The journal is in use or unusable.
     #[error(transparent)]
     Journal(#[from] JournalError),
+    /// The journal is out of date.
+    #[error(transparent)]
+    Behind(#[from] JournalBehind),
     /// The first start needs the ledger, to learn the token.
     #[error("the first start must prove the token: {0}")]
     Token(#[from] ProveError),
@@ -115,8 +119,8 @@ impl Bank {
         let Config { directory, configuration, keys, client, policy, .. } = config;
         let (Configuration { genesis, settings, companies }, path) =
             (&configuration, directory.path());
-        let owner =
-            digest_of(TAG_REQUEST, &(genesis.chain_id(), &settings.token, &settings.currency));
+        let token = (genesis.chain_id(), &settings.token, &settings.currency);
+        let owner = digest_of(TAG_REQUEST, &(token, settings.journal_generation));
         // Its lock also protects the audit logs.
         let mut journal = DurableState::open(&path.join("journal"), owner, Book::default())?;
         // A restore can bring back money that was paid out, so an operator must reconcile first.
@@ -159,6 +163,8 @@ impl Bank {
             changed: Default::default(),
             steps: Default::default(),
             position: Default::default(),
+            owner,
+            fence: Fence::Unchecked.into(),
             directory,
             config: configuration,
         })
@@ -200,12 +206,16 @@ impl Server {
         self.service.url()
     }
 
-    /// Checks that the journal can still be written.
+    /// Checks that the journal can still be used.
     ///
     /// # Errors
-    /// Returns the error of a failed write, after which only a restart helps.
-    pub fn check(&self) -> Result<(), JournalError> {
-        self.bank.shared.lock().journal.state().map(drop)
+    /// Returns the error of a failed write, after which only a restart helps, or
+    /// [`StartError::Behind`] once the core banking system has shown that.
+    pub fn check(&self) -> Result<(), StartError> {
+        if self.bank.fence.try_lock().is_some_and(|it| *it == Fence::Behind) {
+            return Err(JournalBehind.into());
+        }
+        Ok(self.bank.shared.lock().journal.state().map(drop)?)
     }
 }
 

@@ -6,6 +6,7 @@
 use crate::bank::{Bank, Shared};
 use crate::book::{Book, Event, ItemId};
 use crate::core_bank::{Booking, BookingRequest, BookingResult};
+use crate::fence::JournalBehind;
 use crate::journal::JournalError;
 use crate::ledger::LedgerError;
 use crate::problem::NO_COMPANY_KEY;
@@ -48,6 +49,8 @@ pub(crate) enum StepError {
     WrongKey,
     #[error(transparent)]
     Journal(#[from] JournalError),
+    #[error(transparent)]
+    Behind(#[from] JournalBehind),
     #[error("the random number generator: {0}")]
     Random(#[from] getrandom::Error),
 }
@@ -66,7 +69,9 @@ impl StepError {
             Self::Core(_) | Self::WrongKey => {
                 "the core banking system has given no usable answer".into()
             }
-            Self::Journal(_) | Self::Random(_) => "the bank link has a fault".into(),
+            Self::Journal(_) | Self::Behind(_) | Self::Random(_) => {
+                "the bank link has a fault".into()
+            }
         }
     }
 }
@@ -196,11 +201,16 @@ impl Bank {
             self.book_position()?;
         }
         let timeout_ms = u64::from(settings.core.debit_timeout_seconds) * 1_000;
+        match job.saga.step {
+            Step::Debit(since_ms) if now_ms() > since_ms + timeout_ms => return Ok(Input::GiveUp),
+            Step::Debit(_) | Step::Submit(_) => self.mark()?,
+            Step::CancelDebit | Step::Credit | Step::Suspend => self.check_journal()?,
+            Step::Queued | Step::Sign | Step::Done(_) => {}
+        }
         let answer = match &job.saga.step {
             Step::Queued | Step::Done(_) => return Ok(Input::Start(now_ms())),
             Step::Sign => return self.sign(job),
             Step::Submit(it) => return Ok(self.ledger.resolve(it, job.item.wallet, refusal)?),
-            Step::Debit(since_ms) if now_ms() > since_ms + timeout_ms => return Ok(Input::GiveUp),
             Step::Debit(_) => self.core.debit(&key, &booking(&job.item.account))?,
             Step::CancelDebit => self.core.cancel(&key)?,
             Step::Credit => self.core.credit(&key, &booking(&job.item.account))?,
