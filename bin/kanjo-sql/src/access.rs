@@ -181,7 +181,8 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
         Some(file) => file,
         None => RoleFile::new().map_err(|error| roles_error(&error))?,
     };
-    let is_new = file.roles.insert(args.name.clone(), role).is_none();
+    let is_new = !file.remove(&args.name);
+    file.roles.insert(args.name.clone(), role);
     let is_first = is_new && file.roles.len() == 1;
     file.save(&path).map_err(|error| roles_error(&error))?;
     ctx.output(&json!({ "role": args.name, "new": is_new, "file": path }), || {
@@ -244,7 +245,7 @@ fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
             .hint(format!("list the roles: kanjo access list --data {}", data.display()))
     };
     let mut file = file.ok_or_else(unknown)?;
-    file.roles.remove(name).ok_or_else(unknown)?;
+    file.remove(name).then_some(()).ok_or_else(unknown)?;
     file.save(&path).map_err(|error| roles_error(&error))?;
     let left = file.roles.len();
     ctx.output(&json!({ "role": name, "remaining": left }), || {

@@ -77,6 +77,20 @@ fn back_up_and_restore(harness: &Harness, dir: &Path) -> String {
     run("access check --data ledger")
 }
 
+/// Removes the role `till`, and then puts the earlier roles file back.
+fn remove_till_during_a_session(harness: &Harness, data: &str, port: &str) {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let login = format!("host=localhost port={port} user=till password='correct horse'");
+    let connected = runtime.block_on(tokio_postgres::connect(&login, tokio_postgres::NoTls));
+    let (session, connection) = connected.expect("it logs in");
+    runtime.spawn(connection);
+    let roles = Path::new(data).join("access/roles.json");
+    let old = std::fs::read(&roles).expect("it is there");
+    success_stdout(&mut harness.command(&["access", "remove", "till", "--data", data]));
+    std::fs::write(&roles, old).expect("written");
+    assert!(runtime.block_on(session.simple_query("SELECT 1")).is_err(), "its session ends");
+}
+
 #[test]
 fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -154,7 +168,7 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
     assert!(checked.contains("\"ok\": true"), "{checked}");
 
     // Passwords, the audit log and the daily total survive a backup, a restore and a restart, and a
-    // removed role can no longer log in.
+    // removed role can no longer log in, even with an old roles file.
     assert_eq!(back_up_and_restore(&harness, dir.path()), checked);
     let (node, _, port) = self::node(dir.path(), &harness.home, &[]);
     let sql = |role: &str, statement: &str| {
@@ -164,7 +178,7 @@ fn roles_log_in_with_passwords_and_tls_and_sign_within_limits() {
         command
     };
     assert!(refused(&mut sql("till", &pay("1"))).contains("in one day"));
-    success_stdout(&mut harness.command(&["access", "remove", "till", "--data", data]));
+    remove_till_during_a_session(&harness, data, &port.to_string());
     assert!(refused(&mut sql("till", "SELECT 1")).contains("28P01"));
     node.stop();
 }

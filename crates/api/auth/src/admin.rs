@@ -110,9 +110,12 @@ impl Gate {
             if index.bytes >= FULL_BYTES {
                 return Err(AuthError::TooManyCredentials.into());
             }
-            new.created_by = creator.name().map(str::to_owned);
+            let entry = self.entry_of_local_key(creator);
+            let name = entry.as_ref().map(|it| &*it.name).or(creator.name());
+            new.created_by = name.map(str::to_owned);
             index.set.check_new(&new)?;
-            Ok(vec![new.clone()])
+            let entry = entry.filter(|it| index.set.named(&it.name).is_none());
+            Ok(entry.into_iter().chain([new.clone()]).collect())
         })?;
         Ok(new)
     }
@@ -160,15 +163,16 @@ impl Gate {
     /// Merges the copies that the server `origin` has sent.
     ///
     /// # Errors
-    /// Returns [`AuthError`] if one is invalid, the set is full, or it cannot be saved. In the last
-    /// two cases, their revocations are in effect.
+    /// Returns [`AuthError`] if one is invalid, the set is full, or it cannot be saved. The
+    /// revocations among the valid ones are in effect nevertheless.
     pub fn merge_credentials(
         &self,
         origin: &str,
         copies: Vec<Credential>,
     ) -> Result<(), AuthError> {
-        copies.iter().try_for_each(Credential::check)?;
-        self.update(Some(origin), |_| Ok(copies)).map(drop)
+        let checked = copies.iter().try_for_each(Credential::check);
+        let valid = copies.into_iter().filter(|it| it.check().is_ok()).collect();
+        self.update(Some(origin), |_| Ok(valid)).and(checked)
     }
 
     /// Revokes the keys that any of the `removed` members has held.

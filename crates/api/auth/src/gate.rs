@@ -151,7 +151,20 @@ impl Gate {
         listen: SocketAddr,
         config: &AccessConfig,
     ) -> Result<(), AuthError> {
-        Self::load(data.map(AuthDir::of).as_ref(), listen, config).map(drop)
+        Self::without_logs(data, listen, config).map(drop)
+    }
+
+    /// Works like [`Gate::check`], and returns a gate that is good only for its TLS settings and
+    /// its proxies.
+    ///
+    /// # Errors
+    /// As [`Gate::check`].
+    pub fn without_logs(
+        data: Option<&Path>,
+        listen: SocketAddr,
+        config: &AccessConfig,
+    ) -> Result<Self, AuthError> {
+        Self::load(data.map(AuthDir::of).as_ref(), listen, config)
     }
 
     fn load(
@@ -212,7 +225,11 @@ impl Gate {
         for (name, path, scopes) in
             [("admin", dir.admin_key(), &admin[..]), ("sql", dir.sql_key(), &sql[..])]
         {
-            let (name, key) = ([LOCAL_PREFIX, name].concat(), ApiKey::read_or_generate(&path)?);
+            let (name, mut key) = ([LOCAL_PREFIX, name].concat(), ApiKey::read_or_generate(&path)?);
+            if gate.is_revoked(&key.fingerprint()) {
+                std::fs::remove_file(&path).map_err(AuthError::io(&path))?;
+                key = ApiKey::read_or_generate(&path)?;
+            }
             gate.local.push(Credential::new(&name, key.fingerprint(), Scopes::of(scopes)));
         }
         LocalApi::new(listen, gate.tls.as_ref())?.write(&dir)?;
@@ -390,6 +407,23 @@ impl Gate {
             || self.tls.as_ref().is_some_and(|tls| tls.is_valid_for(host))
     }
 
+    /// Works also while the credentials file is unusable, as the node's own keys must.
+    fn is_revoked(&self, fingerprint: &Fingerprint) -> bool {
+        let index = self.credentials().unwrap_or_else(|_| self.store.index());
+        index.find(fingerprint).is_some_and(|it| it.revoked_ms.is_some())
+    }
+
+    /// Returns the entry that stands for `client` in the replicated set, if it is one of this
+    /// node's own keys. The entry grants nothing. Revoking it ends the key and all that it has
+    /// created.
+    pub(crate) fn entry_of_local_key(&self, client: &Principal) -> Option<Credential> {
+        let is_it = |it: &&Credential| client.is_local() && client.name() == Some(&it.name);
+        let fingerprint = self.local.iter().find(is_it)?.fingerprint;
+        let Fingerprint::KeySha256(hash) = fingerprint else { return None };
+        let name = format!("node-admin@{:.12}", hash.to_string());
+        Some(Credential::new(&name, fingerprint, Scopes::of(&[])))
+    }
+
     /// Returns the holder of the presented credential, or the anonymous client.
     fn caller(&self, claim: &Claim) -> Result<Principal, Denial> {
         if let Some(token) = claim.session.as_ref().filter(|_| self.admits_sessions) {
@@ -405,10 +439,14 @@ impl Gate {
             return is_admitted.then(|| Principal::anonymous(claim.from)).ok_or(denial);
         };
         if let Some(local) = self.local.iter().find(|local| local.fingerprint == *fingerprint) {
-            return Ok(Principal::of(local, claim.from));
+            return match self.is_revoked(fingerprint) {
+                true => Err(Denial::Inactive(local.name.clone(), "revoked")),
+                false => Ok(Principal::of(local, claim.from)),
+            };
         }
         let index = self.credentials()?;
-        let credential = index.find(fingerprint).ok_or(Denial::UnknownCredential)?;
+        let credential = index.find(fingerprint).filter(|it| it.scopes != Scopes::of(&[]));
+        let credential = credential.ok_or(Denial::UnknownCredential)?;
         match check_active(credential) {
             Err(_) if claim.asks_for_memberships && !credential.members.is_empty() => {
                 let powerless = Credential { scopes: Scopes::of(&[]), ..credential.clone() };

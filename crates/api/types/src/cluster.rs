@@ -100,6 +100,8 @@ pub struct HistoryStatus {
     pub to_fetch: u64,
     /// The number of blocks that it has yet to index before it finds old transactions by id.
     pub to_index: u64,
+    /// Whether it has yet to compare its payee names with another member's since it started.
+    pub is_copying_payee_names: bool,
     /// The number of damaged files of blocks that it has rewritten since it started.
     pub repairs: u64,
     /// The number of times that it has read and checked all its blocks since then.

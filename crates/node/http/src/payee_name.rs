@@ -5,6 +5,7 @@
 
 use super::extract::{JsonBody, Path};
 use super::lookup::{blocking, wait_final};
+use super::readiness::staleness;
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
@@ -17,18 +18,20 @@ use kanjo_api::schema;
 use kanjo_http::ApiError;
 use kanjo_node_data::query::payee_names::PayeeNames;
 use kanjo_node_engine::cluster::ClusterState;
-use kanjo_node_engine::cluster::payee_names::exchange;
+use kanjo_node_engine::cluster::payee_names::{exchange, synchronize};
 use kanjo_types::WalletId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// A sweep pauses for each file that it has kept, and at most so long after each of its 256 groups.
-const FILE_PAUSE: Duration = Duration::from_millis(5);
+/// A sweep pauses for each name that it has kept, and at most so long after each of its 256 groups.
+const NAME_PAUSE: Duration = Duration::from_millis(5);
 const GROUP_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause between two sweeps. With the other pauses, it stays below an hour.
 const SWEEP_PAUSE: Duration = Duration::from_secs(600);
+/// The pause before a member tries again to copy the names of the others.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A node can be a few blocks behind the one that answered the sponsor, and then does not know the
 /// commitment yet. It gets this many attempts, with a pause between them.
 const ATTEMPTS: u32 = 5;
@@ -162,7 +165,18 @@ pub(super) async fn publish(
     })
 }
 
-/// Deletes the files of erased names, from the start of the server until it stops.
+/// Copies the names of the other members whenever this one is up to date, until the server stops.
+pub(super) async fn replicate(api: Weak<Api>) {
+    while let Some(api) = api.upgrade() {
+        let Some(cluster) = api.cluster.as_ref().filter(|it| !it.is_witness) else { return };
+        let is_ready = api.recovery().is_none() && staleness(&api, Duration::ZERO).is_none();
+        let is_done = is_ready && synchronize(cluster, &api.reader.payee_names).await;
+        drop(api);
+        tokio::time::sleep(if is_done { SWEEP_PAUSE } else { RETRY_PAUSE }).await;
+    }
+}
+
+/// Deletes erased names, from the start of the server until it stops.
 pub(super) async fn sweep(names: Arc<PayeeNames>, cluster: Weak<ClusterState>) {
     // A node that restarts often must not always begin with the same groups.
     let first = kanjo_auth::now_ms().to_le_bytes()[0];
@@ -175,7 +189,10 @@ pub(super) async fn sweep(names: Arc<PayeeNames>, cluster: Weak<ClusterState>) {
             let names = names.clone();
             match tokio::task::spawn_blocking(move || names.sweep(group)).await {
                 Ok(Ok(0)) | Err(_) => {}
-                Ok(Ok(kept)) => tokio::time::sleep(GROUP_PAUSE_MAX.min(FILE_PAUSE * kept)).await,
+                Ok(Ok(kept)) => {
+                    let pause = NAME_PAUSE * u32::try_from(kept).unwrap_or(u32::MAX);
+                    tokio::time::sleep(pause.min(GROUP_PAUSE_MAX)).await;
+                }
                 Ok(Err(error)) => tracing::error!(%error, "cannot delete erased payee names"),
             }
         }

@@ -54,6 +54,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 pub struct Connection {
     /// The role name from the startup message.
     pub name: String,
+    /// The id of the verifier that accepted its password, if logins require one.
+    pub verifier: Option<String>,
     /// The client's address.
     pub address: SocketAddr,
     /// Whether the connection uses TLS.
@@ -90,8 +92,17 @@ fn file_id(path: &Path) -> io::Result<FileId> {
 }
 
 impl RoleCache {
+    /// Reads the file, and keeps the revocations in it, which may come from another server.
+    fn load(path: &Path) -> Result<Option<RoleFile>, RolesError> {
+        let file = RoleFile::load(path)?;
+        if let Some(Err(error)) = file.as_ref().map(|file| file.save_revocations(path)) {
+            tracing::error!(%error, "cannot save the revoked logins; an old file could undo them");
+        }
+        Ok(file)
+    }
+
     fn open(path: &Path) -> Result<Option<Self>, RolesError> {
-        let Some(file) = RoleFile::load(path)? else { return Ok(None) };
+        let Some(file) = Self::load(path)? else { return Ok(None) };
         let io = |error| RolesError::Io { path: path.to_owned(), error };
         let id = file_id(path).map_err(io)?;
         Ok(Some(Self { path: path.to_owned(), read: Mutex::new((id, Arc::new(file))) }))
@@ -104,7 +115,7 @@ impl RoleCache {
         let mut read = self.read.lock();
         if read.0 != id {
             let gone = || io(io::ErrorKind::NotFound.into());
-            *read = (id, Arc::new(RoleFile::load(&self.path)?.ok_or_else(gone)?));
+            *read = (id, Arc::new(Self::load(&self.path)?.ok_or_else(gone)?));
         }
         Ok(Arc::clone(&read.1))
     }
@@ -284,6 +295,14 @@ impl Authenticator {
         Ok(roles.current()?.roles.get(role).map(|role| role.limits.clone()))
     }
 
+    /// Returns whether the role of a session was removed, or its password replaced, since it logged
+    /// in with [`Connection::verifier`]. An unreadable roles file revokes nothing.
+    #[must_use]
+    pub fn is_revoked(&self, role: &str, verifier: &str) -> bool {
+        let roles = self.roles.as_ref().and_then(|it| it.current().ok());
+        roles.is_some_and(|it| it.roles.get(role).is_none_or(|it| it.password.id() != verifier))
+    }
+
     /// Runs the startup handshake with a client. `has_key` returns whether a role has a custodial
     /// key.
     ///
@@ -331,7 +350,8 @@ impl Authenticator {
         let (from, to) = tokio::io::split(stream);
         let incoming = Incoming::new(from, FIRST_BYTES_MAX, limits.memory.clone());
         let outgoing = Outgoing::new(to, limits.response_wait_max);
-        let mut client = Connection { name, address, is_encrypted, startup, incoming, outgoing };
+        let mut client =
+            Connection { name, verifier: None, address, is_encrypted, startup, incoming, outgoing };
         match self.authenticate(&mut client, binding, has_key).await {
             Ok(true) => {
                 client.incoming.set_bytes_max(limits.message_bytes_max);
@@ -408,7 +428,9 @@ impl Authenticator {
                 Refusal::new("58030", "the SQL server cannot read its roles file")
             })?;
             match self.password(client, binding, &roles).await {
-                Ok(()) => {}
+                Ok(()) => {
+                    client.verifier = roles.roles.get(&client.name).map(|it| it.password.id())
+                }
                 Err(LoginFailure::Disconnected) => return Ok(false),
                 Err(LoginFailure::Refused(refusal)) => return Err(refusal),
             }

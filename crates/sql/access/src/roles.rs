@@ -1,4 +1,8 @@
 //! The roles file: login roles with their SCRAM verifiers. Passwords are never stored.
+//!
+//! # Invariant
+//! A verifier that was removed or replaced never logs in again. Its id is kept in the roles file
+//! and in a second file beside it, so an old copy of the first does not bring it back.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -6,9 +10,10 @@ use kanjo_custody::Limits;
 use kanjo_runtime::files::Readers;
 use kanjo_types::UserId;
 use pgwire::api::auth::sasl::scram::{ScramSecret, gen_salted_password};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
@@ -112,6 +117,11 @@ impl Verifier {
         }
     }
 
+    /// Returns its salt, which is random and public, and so identifies it.
+    pub(crate) fn id(&self) -> String {
+        hex::encode(&self.salt)
+    }
+
     fn secret(&self) -> ScramSecret {
         ScramSecret::Verifier {
             salt: self.salt.clone(),
@@ -149,6 +159,38 @@ pub struct RoleFile {
     mock_auth_nonce: String,
     /// The roles by name.
     pub roles: BTreeMap<String, RoleEntry>,
+    /// The ids of the verifiers that were removed or replaced.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    revoked: BTreeSet<String>,
+}
+
+fn revoked_path(roles: &Path) -> PathBuf {
+    roles.with_file_name("revoked.json")
+}
+
+/// Reads a JSON file. Returns `None` if it does not exist.
+fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, RolesError> {
+    let io = |error| RolesError::Io { path: path.to_owned(), error };
+    let damaged = |error: String| RolesError::Damaged { path: path.to_owned(), error };
+    let length = match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        other => other.map_err(io)?.len(),
+    };
+    if length > FILE_BYTES_MAX {
+        return Err(damaged(format!("it is larger than {FILE_BYTES_MAX} bytes")));
+    }
+    let bytes = fs::read(path).map_err(io)?;
+    serde_json::from_slice(&bytes).map(Some).map_err(|error| damaged(error.to_string()))
+}
+
+/// Replaces a JSON file atomically. Only its owner can read it.
+fn write(path: &Path, content: &impl Serialize) -> Result<(), RolesError> {
+    let io = |error| RolesError::Io { path: path.to_owned(), error };
+    let json = serde_json::to_vec_pretty(content).map_err(|error| io(error.into()))?;
+    if let Some(directory) = path.parent() {
+        kanjo_auth::files::private_dir(directory).map_err(std::io::Error::other).map_err(io)?;
+    }
+    kanjo_runtime::files::replace(path, &json, Readers::Owner).map_err(io)
 }
 
 impl RoleFile {
@@ -160,30 +202,33 @@ impl RoleFile {
         let mut mock_auth_nonce = [0u8; 32];
         getrandom::fill(&mut mock_auth_nonce).map_err(RolesError::NoRandomness)?;
         let mock_auth_nonce = hex::encode(mock_auth_nonce);
-        Ok(Self { version: VERSION, mock_auth_nonce, roles: BTreeMap::new() })
+        Ok(Self {
+            version: VERSION,
+            mock_auth_nonce,
+            roles: BTreeMap::new(),
+            revoked: BTreeSet::new(),
+        })
     }
 
-    /// Reads the file. Returns `None` if it does not exist.
+    /// Reads the file, without the roles whose verifiers are revoked. Returns `None`
+    /// if it does not exist.
     ///
     /// # Errors
     /// Returns [`RolesError`] if the file is unreadable, too large or invalid.
     pub fn load(path: &Path) -> Result<Option<Self>, RolesError> {
-        let io = |error| RolesError::Io { path: path.to_owned(), error };
-        let damaged = |error: String| RolesError::Damaged { path: path.to_owned(), error };
-        let length = match fs::metadata(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other.map_err(io)?.len(),
-        };
-        if length > FILE_BYTES_MAX {
-            return Err(damaged(format!("it is larger than {FILE_BYTES_MAX} bytes")));
+        let Some(mut file) = read::<Self>(path)? else { return Ok(None) };
+        if file.version != VERSION {
+            let error = format!("version {} is unknown", file.version);
+            return Err(RolesError::Damaged { path: path.to_owned(), error });
         }
-        let bytes = fs::read(path).map_err(io)?;
-        let file: Self =
-            serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
-        match file.version {
-            VERSION => Ok(Some(file)),
-            other => Err(damaged(format!("version {other} is unknown"))),
-        }
+        file.revoked.extend(read::<Vec<String>>(&revoked_path(path))?.unwrap_or_default());
+        file.roles.retain(|_, role| !file.revoked.contains(&role.password.id()));
+        Ok(Some(file))
+    }
+
+    /// Removes a role and revokes its verifier. Returns whether it existed.
+    pub fn remove(&mut self, name: &str) -> bool {
+        self.roles.remove(name).map(|role| self.revoked.insert(role.password.id())).is_some()
     }
 
     /// Replaces the file atomically. Only its owner can read it.
@@ -191,12 +236,19 @@ impl RoleFile {
     /// # Errors
     /// Returns [`RolesError::Io`] if writing or renaming fails.
     pub fn save(&self, path: &Path) -> Result<(), RolesError> {
-        let io = |error| RolesError::Io { path: path.to_owned(), error };
-        let json = serde_json::to_vec_pretty(self).map_err(|error| io(error.into()))?;
-        if let Some(directory) = path.parent() {
-            kanjo_auth::files::private_dir(directory).map_err(std::io::Error::other).map_err(io)?;
+        self.save_revocations(path)?;
+        write(path, self)
+    }
+
+    /// Writes the revocations beside the roles file at `path`, unless they are there.
+    pub(crate) fn save_revocations(&self, path: &Path) -> Result<(), RolesError> {
+        let path = revoked_path(path);
+        let saved: BTreeSet<String> = read(&path)?.unwrap_or_default();
+        if saved.is_superset(&self.revoked) {
+            Ok(())
+        } else {
+            write(&path, &(&saved | &self.revoked))
         }
-        kanjo_runtime::files::replace(path, &json, Readers::Owner).map_err(io)
     }
 
     /// Returns the SCRAM secret for a role. An unknown role gets a mock secret that matches no
@@ -239,6 +291,29 @@ mod tests {
         assert_eq!(RoleFile::load(&path).unwrap(), Some(file));
         fs::write(&path, text.replace("15000", "1")).unwrap();
         assert!(matches!(RoleFile::load(&path), Err(RolesError::Damaged { .. })));
+    }
+
+    #[test]
+    fn an_old_file_brings_back_no_removed_role_on_any_server_that_saw_the_removal() {
+        let dir = tempfile::tempdir().unwrap();
+        let [here, there] = ["here", "there"].map(|it| dir.path().join(it).join("roles.json"));
+        let mut file = RoleFile::new().unwrap();
+        for name in ["kept", "left"] {
+            let password = Verifier::from_password("correct horse").unwrap();
+            let role = RoleEntry { password, key: None, user: None, limits: Limits::default() };
+            file.roles.insert(name.to_owned(), role);
+        }
+        [&here, &there].into_iter().for_each(|path| file.save(path).unwrap());
+        let old = fs::read(&here).unwrap();
+        assert!(file.remove("left"));
+        file.save(&here).unwrap();
+        fs::copy(&here, &there).unwrap();
+        RoleFile::load(&there).unwrap().unwrap().save_revocations(&there).unwrap();
+        for path in [here, there] {
+            fs::write(&path, &old).unwrap();
+            let roles = RoleFile::load(&path).unwrap().unwrap().roles;
+            assert_eq!(Vec::from_iter(roles.keys()), ["kept"]);
+        }
     }
 
     #[test]

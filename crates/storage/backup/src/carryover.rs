@@ -12,8 +12,12 @@ use kanjo_types::Hash;
 /// The directory of a restored node that holds the displaced files, by manifest sequence number.
 pub const SUPERSEDED: &str = "superseded";
 const AUDIT_LOGS: [&str; 2] = ["auth/audit/", "access/audit/"];
-const CREDENTIALS: [&str; 3] =
-    ["auth/credentials.json", "auth/known-credentials.json", "access/roles.json"];
+const CREDENTIALS: [&str; 4] = [
+    "auth/credentials.json",
+    "auth/known-credentials.json",
+    "access/roles.json",
+    "access/revoked.json",
+];
 
 /// Reads a chunk from the backup.
 type ChunkReader<'a> = dyn Fn(&Hash) -> Result<Vec<u8>, BackupError> + 'a;

@@ -117,6 +117,9 @@ fn print_history(history: &HistoryStatus) {
     };
     say!();
     say!("{}  {state}", bold("History"));
+    if history.is_copying_payee_names {
+        say!("  this node is still copying the payee names");
+    }
     for range in &history.lost {
         say!("  {}", red(&format!("blocks {} to {} are lost", range.first, range.last)));
     }

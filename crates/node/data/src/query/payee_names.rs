@@ -1,47 +1,64 @@
-//! The [payee names](kanjo_api::payee_name) that this node has, one file for each user.
+//! The [payee names](kanjo_api::payee_name) that this node has.
 //!
-//! They are plain files and not in the index, because deleting a file leaves no copy behind in a
-//! log or an older table.
+//! Users form 256 groups by the first byte of their ids. Each group has a file with one JSON line
+//! for each name. They are plain files and not in the index, because rewriting a file leaves no
+//! copy behind in a log or an older table.
 //!
 //! # Invariants
 //! - A name is stored and returned only while it opens the commitment that the ledger holds. Nobody
 //!   who gives a node a name has to be trusted, and an erasure takes effect with its block.
-//! - The file of an erased or replaced name is deleted by the next [sweep](PayeeNames::sweep). That
-//!   of a sponsor who is no longer trusted stays, because a suspension can end.
+//! - An erased or replaced name is deleted by the next [sweep](PayeeNames::sweep). That of a
+//!   sponsor who is no longer trusted stays, because a suspension can end.
+//! - A damaged line counts as absent, so that a peer's copy replaces it.
 
 use kanjo_api::payee_name::{PAYEE_NAME, PayeeNameOpening, is_valid_payee_name};
 use kanjo_ledger::Ledger;
-use kanjo_runtime::files::Readers;
-use kanjo_types::UserId;
+use kanjo_runtime::files::{Readers, replace, sync_parent};
+use kanjo_types::hash::{Tag, digest_of};
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Hash, UserId};
 use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeSet;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::{fs, io};
+
+/// The directory of the names, in the data directory.
+pub const DIRECTORY: &str = "payee-names";
+const TAG_GROUP: Tag = Tag(b"kanjo/names/1\0\0\0");
 
 /// The store of payee names.
 pub struct PayeeNames {
     dir: PathBuf,
     /// Weak, so that a peer's connection that outlives the node does not keep its state in memory.
     ledger: Weak<RwLock<Ledger>>,
-    /// Held from the check of a name until its file is written or deleted.
+    /// Held from the check of a name until its file is written.
     writing: Mutex<()>,
+    /// Whether this member has copied the names of another since it started.
+    pub is_synchronized: AtomicBool,
+}
+
+fn lines(text: &str) -> BTreeSet<&str> {
+    text.lines().filter(|line| !line.is_empty()).collect()
+}
+
+fn parse(line: &str) -> Option<PayeeNameOpening> {
+    serde_json::from_str(line).ok()
 }
 
 impl PayeeNames {
     /// Describes the names in a data directory. This does not keep the ledger alive.
     pub fn new(data: &Path, ledger: &Arc<RwLock<Ledger>>) -> Self {
-        let dir = data.join("payee-names");
+        let dir = data.join(DIRECTORY);
         let ledger = Arc::downgrade(ledger);
-        Self { dir, ledger, writing: Mutex::default() }
+        Self { dir, ledger, writing: Mutex::default(), is_synchronized: AtomicBool::new(false) }
     }
 
-    fn group(&self, number: u8) -> PathBuf {
-        self.dir.join(format!("{number:02x}"))
-    }
-
-    fn path(&self, user: UserId) -> PathBuf {
-        self.group(user.0[0]).join(user.to_string())
+    fn path(&self, group: u8) -> PathBuf {
+        self.dir.join(format!("{group:02x}.jsonl"))
     }
 
     /// Returns whether the ledger attests a name. Once the node has stopped, it attests none.
@@ -52,70 +69,94 @@ impl PayeeNames {
         attested == Some(opening.commitment()) && is_valid_payee_name(&opening.name)
     }
 
-    /// Returns whether a name was erased or replaced. Once the node has stopped, that is not known.
-    fn is_withdrawn(&self, opening: &PayeeNameOpening) -> bool {
-        let Some(ledger) = self.ledger.upgrade() else { return false };
-        let commitment = opening.commitment();
+    /// Returns whether a name is its user's current one, whatever its sponsor's standing. Once the
+    /// node has stopped, that is not known.
+    fn is_current(&self, opening: &PayeeNameOpening) -> Option<bool> {
+        let (ledger, commitment) = (self.ledger.upgrade()?, opening.commitment());
         let ledger = ledger.read();
         let key = RowKey::attribute(opening.user, PAYEE_NAME);
-        match ledger.auxiliary(Table::Attributes).get(&key).map(|row| &row.record) {
-            Some(Record::Attribute(it)) => it.erased_ms.is_some() || it.commitment != commitment,
-            _ => true,
-        }
+        let row = ledger.auxiliary(Table::Attributes).get(&key);
+        Some(matches!(row.map(|row| &row.record), Some(Record::Attribute(it))
+            if it.erased_ms.is_none() && it.commitment == commitment))
     }
 
-    /// Reads a file. A damaged one counts as absent, so that a peer's copy replaces it.
-    fn read(path: &Path) -> io::Result<Option<PayeeNameOpening>> {
-        match fs::read(path) {
-            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+    /// Returns the file of a group.
+    pub fn read(&self, group: u8) -> io::Result<String> {
+        match fs::read(self.path(group)) {
+            Ok(bytes) => Ok(String::from_utf8(bytes)
+                .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
             Err(error) => Err(error),
         }
     }
 
+    /// Returns a digest of each group, which does not depend on the order of its names.
+    pub fn digests(&self) -> io::Result<Vec<Hash>> {
+        let digest = |group| Ok(digest_of(TAG_GROUP, &Vec::from_iter(lines(&self.read(group)?))));
+        (0..=u8::MAX).map(digest).collect()
+    }
+
     /// Returns a user's attested name, if this node has it.
     pub fn get(&self, user: UserId) -> io::Result<Option<PayeeNameOpening>> {
-        let found = Self::read(&self.path(user))?;
-        Ok(found.filter(|it| it.user == user && self.is_attested(it)))
+        let (text, id) = (self.read(user.0[0])?, user.to_string());
+        let mut found = text.lines().filter(|line| line.contains(&id)).filter_map(parse);
+        Ok(found.find(|it| it.user == user && self.is_attested(it)))
     }
 
     /// Stores a name durably if the ledger attests it, and returns whether it does.
     pub fn put(&self, opening: &PayeeNameOpening) -> io::Result<bool> {
-        let _writing = self.writing.lock();
-        let path = self.path(opening.user);
-        if !self.is_attested(opening) {
-            return Ok(false);
+        let is_attested = self.is_attested(opening);
+        if is_attested {
+            self.merge(opening.user.0[0], &serde_json::to_string(opening)?)?;
         }
-        if Self::read(&path)?.as_ref() != Some(opening) {
-            let group = self.group(opening.user.0[0]);
-            if !group.is_dir() {
-                fs::create_dir_all(&group)?;
-                [&group, &self.dir]
-                    .into_iter()
-                    .try_for_each(|it| kanjo_runtime::files::sync_parent(it))?;
-            }
-            kanjo_runtime::files::replace(&path, &serde_json::to_vec(opening)?, Readers::Owner)?;
-        }
-        Ok(true)
+        Ok(is_attested)
     }
 
-    /// Deletes the files that no longer open a commitment, among the users whose id starts with the
-    /// byte `group`. Returns the number of the other files.
-    pub fn sweep(&self, group: u8) -> io::Result<u32> {
-        let files = match fs::read_dir(self.group(group)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
-            files => files?,
-        };
-        let mut kept = 0;
-        for file in files {
-            let path = file?.path();
-            let _writing = self.writing.lock();
-            if Self::read(&path)?.is_some_and(|it| !self.is_withdrawn(&it)) {
-                kept += 1;
-            } else if path.exists() {
-                fs::remove_file(&path)?;
+    /// Stores durably the current names in `text`, which has the form of the file of `group`.
+    pub fn merge(&self, group: u8, text: &str) -> io::Result<()> {
+        let _writing = self.writing.lock();
+        let own = self.read(group)?;
+        let known = lines(&own);
+        let mut new = BTreeSet::new();
+        for it in text.lines().filter(|line| !known.contains(line)).filter_map(parse) {
+            let is_valid = it.user.0[0] == group && is_valid_payee_name(&it.name);
+            if is_valid && self.is_current(&it) == Some(true) {
+                new.insert(serde_json::to_string(&it)?);
             }
         }
-        Ok(kept)
+        // Each line begins with a line break, which ends a line that a crash has cut short.
+        let new = new.iter().filter(|line| !known.contains(line.as_str()));
+        let new: String = new.flat_map(|line| ["\n", line]).collect();
+        if new.is_empty() {
+            return Ok(());
+        }
+        let path = self.path(group);
+        fs::create_dir_all(&self.dir)?;
+        let mut file = fs::OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
+        file.write_all(new.as_bytes())?;
+        file.sync_data()?;
+        if own.is_empty() {
+            [&path, &self.dir].into_iter().try_for_each(|it| sync_parent(it))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the names of a group that no longer open a commitment. Returns the number of the
+    /// others.
+    pub fn sweep(&self, group: u8) -> io::Result<usize> {
+        let is_kept =
+            |line: &str| parse(line).is_some_and(|it| self.is_current(&it) != Some(false));
+        let text = self.read(group)?;
+        let (kept, stale): (BTreeSet<_>, BTreeSet<_>) =
+            lines(&text).into_iter().partition(|line| is_kept(line));
+        if !stale.is_empty() {
+            // Looking up every name takes too long to hold up publications meanwhile.
+            let _writing = self.writing.lock();
+            let text = self.read(group)?;
+            let rest = lines(&text).into_iter().filter(|it| !stale.contains(it) || is_kept(it));
+            let rest: String = rest.flat_map(|line| ["\n", line]).collect();
+            replace(&self.path(group), rest.as_bytes(), Readers::Owner)?;
+        }
+        Ok(kept.len())
     }
 }

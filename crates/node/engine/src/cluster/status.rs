@@ -145,6 +145,8 @@ fn history(reader: &Reader, cluster: &ClusterState, census: &Census) -> HistoryS
         damaged: census.damaged.len(),
         to_fetch: census.to_fetch,
         to_index: if is_indexing { store.tip().height.saturating_sub(indexed) + 1 } else { 0 },
+        is_copying_payee_names: !cluster.is_witness
+            && !reader.payee_names.is_synchronized.load(Ordering::Relaxed),
         repairs: census.repairs,
         scrubs: census.scrubs,
     }
@@ -240,6 +242,18 @@ fn role(role: Role) -> RaftRole {
 pub fn name_of(membership: &Membership, number: u16) -> String {
     let member = membership.member(number);
     member.map_or_else(|| number.to_string(), |member| member.certificate.name.clone())
+}
+
+impl crate::pipeline::sequencer::ClusterView for ClusterState {
+    fn in_flight_limit(&self) -> usize {
+        self.control.in_flight_limit()
+    }
+
+    fn live_members(&self) -> kanjo_replica::pipeline::quorum_guard::LiveMembers {
+        let is_live = |it: &NodeView| it.connected != Some(false) && it.recovering != Some(true);
+        let live = nodes(self, &self.membership(), None, 0).into_iter().filter(is_live);
+        live.map(|node| (node.number, node.binary_hash)).collect()
+    }
 }
 
 fn nodes(

@@ -8,6 +8,7 @@ use kanjo_node_data::persist::read_only::{
     FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running,
 };
 use kanjo_node_data::persist::{data, timelines, watermark};
+use kanjo_node_data::query::payee_names;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_replica::history::{Absence, CertifiedEntry, Heights, History};
 use kanjo_replica::storage::layout::history_path;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 /// The directories that are backed up with all their content.
-const DIRECTORIES: [&str; 2] = ["auth", "access"];
+const DIRECTORIES: [&str; 3] = ["auth", "access", payee_names::DIRECTORY];
 /// The extensions of the files that are backed up from the top of the data directory.
 const EXTENSIONS: [&str; 3] = [".json", ".key", ".toml"];
 /// Maximum depth of a directory, which ends a cycle of symbolic links.

@@ -47,7 +47,7 @@ fn a_key_is_created_used_and_revoked_and_the_audit_log_has_all_but_its_secret() 
     assert_code(&revoke("nobody"), 404, "unknown_credential");
     assert_code(&bank.send(Some(&key), "GET", "/v1/identity"), 401, "unauthenticated");
     for (query, name, next) in
-        [("limit=1", "shop", json!("shop")), ("cursor=shop", "till", Value::Null)]
+        [("limit=1&cursor=o", "shop", json!("shop")), ("cursor=shop", "till", Value::Null)]
     {
         let page = bank.send(Some(&admin), "GET", &format!("{CREDENTIALS}?{query}")).json();
         assert_eq!((&page["credentials"][0]["name"], &page["next_cursor"]), (&json!(name), &next));
@@ -66,6 +66,26 @@ fn a_key_is_created_used_and_revoked_and_the_audit_log_has_all_but_its_secret() 
     assert!(std::fs::read_to_string(file).unwrap().starts_with(&text));
     assert!(text.contains("created shop: read-all") && text.contains("revoked shop"), "{text}");
     assert!(!text.contains(key.expose()));
+}
+
+#[test]
+fn revoking_the_nodes_own_key_ends_what_it_created_and_an_old_file_does_not_undo_that() {
+    let mut bank = Bank::start();
+    let stolen = local_admin(&bank);
+    let key = create(&bank, &stolen, &json!({ "name": "shop", "scopes": ["read-all"] }));
+    let list = bank.send(Some(&stolen), "GET", CREDENTIALS).json();
+    let creator = list["credentials"][1]["created_by"].as_str().unwrap();
+    let revoked = bank.send(Some(&stolen), "POST", &format!("{CREDENTIALS}/{creator}/revoke"));
+    assert_eq!(revoked.json()["also_revoked"], json!(["shop"]));
+    assert_code(&bank.send(Some(&stolen), "GET", CREDENTIALS), 401, "unauthenticated");
+
+    // `admin.key` still holds the stolen key, as it would after a restore.
+    bank.node.stop().unwrap();
+    bank.node = bank.ledger.start();
+    for key in [&stolen, &key] {
+        assert_code(&bank.send(Some(key), "GET", "/v1/identity"), 401, "unauthenticated");
+    }
+    assert_eq!(bank.send(Some(&local_admin(&bank)), "GET", CREDENTIALS).status, 200);
 }
 
 #[test]

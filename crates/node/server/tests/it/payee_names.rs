@@ -42,8 +42,12 @@ impl Shop {
     }
 
     fn file(&self, data: &Path) -> PathBuf {
-        let user = self.opening.user;
-        data.join(format!("payee-names/{:02x}/{user}", user.0[0]))
+        data.join(format!("payee-names/{:02x}.jsonl", self.opening.user.0[0]))
+    }
+
+    fn is_stored_in(&self, data: &Path) -> bool {
+        let text = std::fs::read_to_string(self.file(data)).unwrap_or_default();
+        text.contains(&self.opening.user.to_string())
     }
 }
 
@@ -88,13 +92,13 @@ fn a_name_is_shown_only_while_a_trusted_sponsor_attests_it() {
 }
 
 #[test]
-fn a_name_survives_a_restart_and_its_erasure_deletes_its_file() {
+fn a_name_survives_a_restart_and_its_erasure_deletes_it() {
     let mut bank = Bank::start();
     let (data, shops) = (bank.ledger.data(), [8, 9].map(|it| Shop::new(bank.ledger.chain, it)));
     for shop in &shops {
         bank.run(0, shop.registration.clone());
         bank.admin.publish_payee_name(&shop.opening).unwrap();
-        assert!(shop.file(&data).exists());
+        assert!(shop.is_stored_in(&data));
     }
     let [kept, erased] = shops;
     let (user, name) = (erased.opening.user, PAYEE_NAME.to_owned());
@@ -102,7 +106,7 @@ fn a_name_survives_a_restart_and_its_erasure_deletes_its_file() {
     assert_eq!(erased.name(&bank.admin), UNREGISTERED);
     bank.node.stop().unwrap();
     bank.node = bank.ledger.start();
-    wait_until("the first sweep has deleted the file", || !erased.file(&data).exists());
+    wait_until("the first sweep has deleted the name", || !erased.is_stored_in(&data));
     assert_eq!(kept.name(&admin(&data)), kept.attested());
 }
 
@@ -120,17 +124,17 @@ fn the_names_of_a_suspended_sponsor_are_hidden_but_not_deleted() {
     assert_eq!(shop.name(&bank.admin), UNREGISTERED);
 
     bank.node.stop().unwrap();
-    let damaged = shop.file(&data).with_file_name("damaged");
-    std::fs::write(&damaged, "").unwrap();
+    let read = || std::fs::read_to_string(shop.file(&data)).unwrap();
+    std::fs::write(shop.file(&data), read() + "\n{\"damaged").unwrap();
     bank.node = bank.ledger.start();
     bank.admin = admin(&data);
-    wait_until("the first sweep has reached the shop's group", || !damaged.exists());
+    wait_until("the first sweep has reached the shop's group", || !read().contains("damaged"));
     bank.run(0, vec![Operation::ResumeUser { user, reason }]);
     assert_eq!(shop.name(&bank.admin), shop.attested());
 }
 
 #[test]
-fn a_member_that_missed_a_name_fetches_it_from_another() {
+fn a_member_that_missed_a_name_copies_it_without_being_asked() {
     let mut cluster = Cluster::new(3, 0, 2);
     cluster.options.eject_after = std::time::Duration::from_secs(3_600);
     cluster.start_all();
@@ -149,13 +153,17 @@ fn a_member_that_missed_a_name_fetches_it_from_another() {
     assert_eq!(shop.name(&client), shop.attested());
     runtime.block_on(gateway.stop());
 
-    let file = shop.file(&cluster.members[absent].dir);
-    assert!(!file.exists());
+    let dir = cluster.members[absent].dir.clone();
+    assert!(!shop.is_stored_in(&dir));
     cluster.start(absent);
+    wait_until("the member has copied the name", || shop.is_stored_in(&dir));
+
+    // A name that is lost afterwards is fetched when a client asks for it.
+    std::fs::remove_file(shop.file(&dir)).unwrap();
     wait_until("the member has fetched the name", || {
         let found = cluster.client(absent).payee_name(shop.wallet);
         found.is_ok_and(|it| (it.status, it.name) == shop.attested())
     });
-    assert!(file.exists());
+    assert!(shop.is_stored_in(&dir));
     cluster.stop_all();
 }

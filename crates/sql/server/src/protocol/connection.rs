@@ -81,10 +81,15 @@ impl Connection {
     }
 
     /// Serves messages until the error that ends the connection.
-    pub(super) fn run(&mut self) -> Result<Infallible> {
+    pub(super) fn run(&mut self, is_revoked: impl Fn() -> bool) -> Result<Infallible> {
         loop {
             self.output.flush_if_full()?;
-            let (is_extended, handled) = match self.read()? {
+            let message = self.read()?;
+            if is_revoked() {
+                let message = "terminating connection because its role was removed or changed";
+                return Err(SqlError::new("28000", message));
+            }
+            let (is_extended, handled) = match message {
                 Ok(Message::Sync(_)) => (false, self.guarded(Self::sync)),
                 _ if self.is_awaiting_sync => continue,
                 Ok(message) => (message.is_extended_query(), self.guarded(|it| it.handle(message))),

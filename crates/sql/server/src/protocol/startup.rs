@@ -63,11 +63,13 @@ pub(super) async fn admit(socket: TcpStream, engine: Arc<Engine>, sessions: Quot
 }
 
 fn serve(engine: &Arc<Engine>, client: handshake::Connection) {
-    let handshake::Connection { name, startup, incoming, outgoing, .. } = client;
+    let handshake::Connection { name, verifier, startup, incoming, outgoing, .. } = client;
+    let is_revoked =
+        || verifier.as_ref().is_some_and(|it| engine.authenticator.is_revoked(&name, it));
     let database = startup.parameters.get("database").filter(|name| !name.is_empty());
     let login = Login {
         user: engine.roles.user(&name),
-        role: name,
+        role: name.clone(),
         // A login reads all built-in tables.
         reach: Reach::Ledger,
         database: database.map_or(DATABASE, String::as_str).into(),
@@ -77,7 +79,7 @@ fn serve(engine: &Arc<Engine>, client: handshake::Connection) {
     match Backend::open(engine, login) {
         Ok(backend) => {
             let mut connection = Connection::new(backend, incoming, outgoing);
-            let Err(error) = connection.greet(&startup).and_then(|()| connection.run());
+            let Err(error) = connection.greet(&startup).and_then(|()| connection.run(is_revoked));
             connection.close(&error);
         }
         Err(error) => tracing::error!(%error, "cannot open a SQL session"),
