@@ -182,6 +182,8 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     site.shell("test ! -e new; mkdir .new.kanjo-restore; touch .new.kanjo-restore/vote.key");
     assert_eq!(site.ok(&format!("{restore} new"))["tip"]["height"], height);
     site.shell("diff -r -x 'access*' bank/auth new/auth; diff -r bank/access new/access");
+    // The audit has built the state, so the first start need not execute the blocks again.
+    site.shell("test -n \"$(ls new/state/tree/tables)\"");
     site.fails(&node_line("--data new"), "second history");
     site.ok(&format!("restore confirm --data new --original-height {height}"));
     let node = site.start("--data new");

@@ -457,7 +457,8 @@ pub(crate) fn check_binary(report: &RestoreReport) -> CliResult<bool> {
     note(&format!(
         "warning: this binary is not allowed as of the restored block. Unless other members have \
         later blocks, nothing becomes final until a quorum runs one of the binaries below. Start \
-        the members with that release, and then upgrade them.{}",
+        the members with that release and then upgrade them, or have governors allow this one: \
+        kanjo cluster disaster --help{}",
         String::from_iter(allowed)
     ));
     Ok(false)

@@ -8,7 +8,7 @@
 //!
 //! | module | contents | handle |
 //! |---|---|---|
-//! | `binary_hash`, `parallel`, `priority` | small helpers | |
+//! | `binary_hash`, `start_progress`, `parallel`, `priority` | small helpers | |
 //! | `backup_status` | metrics of the continuous backup | `BackupStatus` |
 //! | `config`, `clock`, `activity`, `metrics` | settings, time, counters | `NodeClock`, `Metrics` |
 //! | `health` | failure, rollback and the stop signal | `HealthMonitor` |
@@ -36,3 +36,4 @@ pub mod parallel;
 pub mod persist;
 pub mod priority;
 pub mod query;
+pub mod start_progress;

@@ -62,9 +62,13 @@ impl Workers for AllCores {
         &self,
         heights: Range<u64>,
         read: &(impl Fn(u64) -> O + Sync),
-        consume: impl FnMut(u64, O) -> Result<(), E>,
+        mut consume: impl FnMut(u64, O) -> Result<(), E>,
     ) -> Result<(), E> {
-        read_ahead(heights, read, consume)
+        let end = heights.end;
+        read_ahead(heights, read, |height, read| {
+            crate::start_progress::report("replaying the blocks", height, end);
+            consume(height, read)
+        })
     }
 }
 

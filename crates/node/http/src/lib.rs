@@ -38,6 +38,7 @@ mod replay;
 mod responses;
 mod retired;
 mod sql;
+pub mod starting;
 mod statistics;
 mod stream;
 mod submit;
@@ -199,6 +200,7 @@ pub fn serve(listener: std::net::TcpListener, api: Api) -> io::Result<Server> {
     let cluster = api.cluster.as_ref().map(Arc::downgrade).unwrap_or_default();
     queries.spawn(payee_name::sweep(api.reader.payee_names.clone(), cluster));
     let api = Arc::new(api);
+    queries.spawn(payee_name::replicate(Arc::downgrade(&api)));
     let handle = queries.handle().clone();
     let handlers =
         Handlers::from(router(api.clone(), handle.clone())).with_submit(move |request| {

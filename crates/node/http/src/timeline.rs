@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - A member that is not ready may not know of the newest restore. It names no timeline, and does
-//!   not call a client's timeline ended.
+//!   not call a client's timeline ended. One that recovers may have lost its list of restores, and
+//!   accepts no cursor.
 
 use super::Api;
 use super::lookup::wait_reached;
@@ -38,14 +39,18 @@ pub(super) fn check(
     height: Option<u64>,
     field: &str,
 ) -> Result<(), ApiError> {
+    let not_ready = || {
+        let message = "This node may be on another timeline, and is not ready; try another node.";
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message).field(field)
+    };
+    if height.is_some() && api.recovery().is_some() {
+        return Err(not_ready());
+    }
     let is_exceeded = |common: &u64| height.is_none_or(|height| height > *common);
     let common = api.reader.timelines.read().common_height(timeline).filter(is_exceeded);
     let Some(common) = common else { return Ok(()) };
     if current(api).is_none() {
-        let message = "This node is on another timeline, and is not ready; try another node.";
-        return Err(
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message).field(field)
-        );
+        return Err(not_ready());
     }
     Err(api.reader.timelines.read().problem(common).with_field(field).into())
 }

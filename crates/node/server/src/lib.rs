@@ -34,4 +34,5 @@ pub use kanjo_node_data::config::{BrokerConfig, Config, RetentionPolicy, Snapsho
 pub use kanjo_node_data::persist::open::OpenLedgerError;
 pub use kanjo_node_data::{audit, clock, persist};
 pub use kanjo_node_engine::cluster::{LeaveError, MemberOptions, SignError};
+pub use kanjo_node_http::starting::is_in_long_start;
 pub use node::{RunningNode, StartError, StopError, StopReason, start, start_with};

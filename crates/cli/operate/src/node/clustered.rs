@@ -116,7 +116,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     options.roles = Some(settings.role.clone()).filter(|roles| !roles.is_empty());
     options.eject_after = settings.eject_after.unwrap_or(options.eject_after);
     options.prefer_capacity = settings.prefer_capacity;
-    let shutdown = ShutdownSignal::listen(args.stops_with_stdin())?;
+    let shutdown = super::listen_for_shutdown(args.stops_with_stdin())?;
     let mut sentinel = match settings.sentinel_socket {
         Some(_) => None,
         None => start_sentinel(data, &file)?,

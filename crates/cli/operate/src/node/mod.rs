@@ -193,12 +193,10 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
     let backup = args.backup.start(&mut config)?;
+    let shutdown = listen_for_shutdown(args.stop_with_stdin)?;
     let node = start(config, &mut sql)?;
     let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
     follow(&node);
-    // Install the signal handlers before announcing readiness, so that an immediate signal still
-    // causes a clean shutdown.
-    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     announce(ctx, &node, data, &sql);
     run_until_shutdown(node, sql, &shutdown, follow)?;
     backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
@@ -206,6 +204,23 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         say!("Stopped. Everything acknowledged is on disk.");
     }
     Ok(())
+}
+
+/// Listens for a request to shut down. If one meets a long start, the process exits.
+fn listen_for_shutdown(with_stdin: bool) -> CliResult<ShutdownSignal> {
+    let shutdown = ShutdownSignal::listen(with_stdin)?;
+    let requested = shutdown.clone();
+    std::thread::spawn(move || {
+        requested.wait();
+        while !kanjo_node::is_in_long_start() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        kanjo_cli_kit::output::text::note(
+            "stopped during the start; the next one takes it up again",
+        );
+        std::process::exit(0);
+    });
+    Ok(shutdown)
 }
 
 impl NodeArgs {

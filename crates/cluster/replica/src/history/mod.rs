@@ -27,7 +27,7 @@ pub use census::{Census, Holder};
 pub use heights::Heights;
 pub use keeper::{Keeper, Round, mark_expired};
 pub use protocol::{Peers, Retention, Status, decode_page, encode_page};
-pub use scrubber::Scrubber;
+pub use scrubber::{SCRUB_PAUSE, Scrubber, scrub_time};
 
 use crate::storage::layout::history_path;
 use kanjo_proof::light_client::SignedHeader;

@@ -13,12 +13,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
-/// The rate of scrubbing: a terabyte in a day and a half.
-const BYTES_PER_S: u32 = 8 << 20;
+/// The time over which a pass is spread, in seconds, unless that is below the least rate.
+const PASS_S: u64 = 2 * 86_400;
+const BYTES_PER_S_MIN: u64 = 256 << 10;
+/// The bytes after a start that are read at the higher rate, so that a small log is checked soon.
+const FIRST_BYTES: u64 = 32 << 20;
+const FIRST_BYTES_PER_S: u32 = 8 << 20;
+/// What is read without a pause. Checking an archived file, or failing, counts as as much.
+const STEP_BYTES: u64 = 256 << 10;
 /// What opening a file counts as.
-const FILE_COST_BYTES: u64 = 32 << 10;
+const FILE_COST_BYTES: u64 = 8 << 10;
 /// The pause between two passes.
-const PAUSE: Duration = Duration::from_secs(20);
+pub const SCRUB_PAUSE: Duration = Duration::from_secs(20);
+
+/// Returns the time to spend on scrubbing `bytes` of a store that has at least `total_bytes`.
+#[must_use]
+pub fn scrub_time(bytes: u64, total_bytes: u64) -> Duration {
+    Duration::from_millis(bytes.saturating_mul(1_000) / BYTES_PER_S_MIN.max(total_bytes / PASS_S))
+}
 
 /// The stores that are scrubbed, in the order of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +47,8 @@ pub struct Scrubber {
     /// Where the pass continues, and when.
     cursor: (Store, u64),
     due: Duration,
+    /// The bytes of this pass so far, and those of the last one.
+    pass_bytes: [u64; 2],
     /// Places to scrub out of turn.
     suspects: BTreeSet<(Store, u64)>,
     /// The damaged blocks of each damaged file, by the file's first height.
@@ -62,6 +76,7 @@ impl Scrubber {
             certificates,
             cursor: (Store::Entries, 0),
             due: Duration::ZERO,
+            pass_bytes: [0; 2],
             damaged: BTreeMap::new(),
             needs_salvage: false,
             offline: Heights::default(),
@@ -96,8 +111,10 @@ impl Scrubber {
 
     /// Continues the pass, if that is due. `now` is monotonic.
     pub(super) fn advance(&mut self, history: &History, now: Duration) {
-        let mut bytes = 0;
-        while now >= self.due && bytes < u64::from(BYTES_PER_S) {
+        let [done, last] = self.pass_bytes;
+        let is_first = self.passes == 0 && done < FIRST_BYTES;
+        let (mut bytes, step) = (0, if is_first { FIRST_BYTES_PER_S.into() } else { STEP_BYTES });
+        while now >= self.due && bytes < step.max(done.max(last) / PASS_S) {
             let (store, height) = self.cursor;
             let next_file = history.ranges.file_from(height).filter(|_| store == Store::Ranges);
             let scrubbed = match next_file.filter(|file| file.is_archived()) {
@@ -110,7 +127,7 @@ impl Scrubber {
                         Some(None) => self.offline.insert(file.heights.clone()),
                         None => {}
                     }
-                    Ok(Some((file.heights.end, u64::from(BYTES_PER_S))))
+                    Ok(Some((file.heights.end, STEP_BYTES)))
                 }
                 None => self
                     .scrub(history, store, height)
@@ -118,9 +135,11 @@ impl Scrubber {
             };
             let scrubbed = scrubbed.unwrap_or_else(|error| {
                 tracing::warn!(?store, height, %error, "cannot scrub a file");
-                Some((height + 1, u64::from(BYTES_PER_S)))
+                Some((height + 1, STEP_BYTES))
             });
-            bytes += scrubbed.map_or(0, |(_, bytes)| bytes) + FILE_COST_BYTES;
+            let cost = scrubbed.map_or(0, |(_, bytes)| bytes) + FILE_COST_BYTES;
+            bytes += cost;
+            self.pass_bytes[0] += cost;
             // The last segment grows all the time, and is scrubbed once per pass.
             let is_last = |end: u64| {
                 self.log(store).is_some_and(|it| it.reader().is_in_last_segment(end - 1))
@@ -130,12 +149,17 @@ impl Scrubber {
                 (Store::Entries, _) => (Store::Certificates, 0),
                 (Store::Certificates, _) => (Store::Ranges, 0),
                 (Store::Ranges, _) => {
-                    (self.passes, self.due) = (self.passes + 1, now + PAUSE);
+                    (self.passes, self.due) = (self.passes + 1, now + SCRUB_PAUSE);
+                    self.pass_bytes = [0, self.pass_bytes[0]];
                     (Store::Entries, 0)
                 }
             };
         }
-        self.due = self.due.max(now + Duration::from_secs(bytes) / BYTES_PER_S);
+        let time = match is_first {
+            true => Duration::from_secs(bytes) / FIRST_BYTES_PER_S,
+            false => scrub_time(bytes, done.max(last)),
+        };
+        self.due = self.due.max(now + time);
     }
 
     /// Deletes the copies that repairs have kept of damaged segments.

@@ -29,7 +29,8 @@ use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
 use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
 use kanjo_proof::light_client::{LightClient, SignedHeader, VerifiedHeader};
 use kanjo_proof::{HistoryTree, StateTree, Subtrees as _};
-use kanjo_replica::storage::flush::settle;
+use kanjo_replica::storage::Tip;
+use kanjo_replica::storage::flush::{self, settle};
 use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_store::state::TemporaryStore;
@@ -233,6 +234,21 @@ pub fn verify_in(
     verify_live(dir, workspace, false, progress)
 }
 
+/// Works like [`verify`] for a restored directory, and leaves the state that it has computed there,
+/// so that the node need not rebuild it.
+///
+/// # Errors
+/// See [`verify`].
+pub fn verify_and_keep(
+    dir: &Path,
+    progress: &mut dyn FnMut(Progress),
+) -> Result<Report, AuditError> {
+    let (config, chain) = (crate::config::Config::new(dir), data::load_genesis(dir)?.chain_id());
+    let store = crate::persist::open::open_store(&config, chain)?;
+    let storage = TemporaryStore::storage_in(store, Workspace::default().cache_bytes);
+    audit(dir, &storage, Arc::new(ReadOnlyDisk), Extent::Kept, progress)
+}
+
 /// Works like [`verify_in`], but goes on with new blocks until the node has stopped.
 ///
 /// # Errors
@@ -261,7 +277,8 @@ fn verify_live(
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
     let end = live_end(dir)?;
-    let mut attempt = || audit(dir, workspace, Arc::new(ReadOnlyDisk), (end, follows), progress);
+    let extent = end.map_or(Extent::Stopped, |end| Extent::Live { end, follows });
+    let mut attempt = || audit(dir, &workspace.storage(), Arc::new(ReadOnlyDisk), extent, progress);
     if end.is_none() {
         return attempt();
     }
@@ -283,19 +300,28 @@ pub fn verify_on(
     disk: Arc<dyn Disk>,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    audit(dir, &Workspace::default(), disk, (None, false), progress)
+    audit(dir, &Workspace::default().storage(), disk, Extent::Stopped, progress)
 }
 
-/// `extent` is the height at which to stop if the node is running, and whether to follow it then.
+/// How far an audit goes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    /// To the end of a stopped node's log.
+    Stopped,
+    /// The same, and the state is then written to its store.
+    Kept,
+    /// To the height below `end` of a running node, unless it `follows` that node.
+    Live { end: u64, follows: bool },
+}
+
 fn audit(
     dir: &Path,
-    workspace: &Workspace,
+    storage: &Arc<Storage>,
     disk: Arc<dyn Disk>,
-    extent: (Option<u64>, bool),
+    extent: Extent,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
-    let storage = workspace.storage();
-    let audit = || audit_with(dir, &storage, disk, extent, progress);
+    let audit = || audit_with(dir, storage, disk, extent, progress);
     let report = storage.guard(|| fast_path::disabled(audit))?;
     storage.failure().map_or(report, |failure| Err(failure.clone().into()))
 }
@@ -310,9 +336,13 @@ fn audit_with(
     dir: &Path,
     storage: &Arc<Storage>,
     disk: Arc<dyn Disk>,
-    (mut end, follows): (Option<u64>, bool),
+    extent: Extent,
     progress: &mut dyn FnMut(Progress),
 ) -> Result<Report, AuditError> {
+    let (mut end, follows) = match extent {
+        Extent::Live { end, follows } => (Some(end), follows),
+        Extent::Stopped | Extent::Kept => (None, false),
+    };
     let genesis = data::load_genesis(dir)?;
     let mut report = Report::new(genesis.chain_id());
     let light_client = match LightClient::new(&genesis) {
@@ -346,6 +376,11 @@ fn audit_with(
     report.height = auditor.last.as_ref().map(|(_, header)| header.height);
     if report.ok {
         check_end(dir, end.is_some(), next_height, &auditor, &mut report);
+    }
+    if let Some((_, last)) = auditor.last.as_ref().filter(|_| report.ok && extent == Extent::Kept) {
+        let tip = Tip::at(last, auditor.earlier_transactions + report.transactions);
+        let Auditor { ledger, trees, history, .. } = &mut auditor;
+        flush::write(ledger, trees, Some(history), Some(&tip))?;
     }
     report.header_hashes = HeaderHashes(Some(Arc::new((auditor.history, storage.clone()))));
     Ok(report)
@@ -384,8 +419,7 @@ fn check_logs(
         report.is_incomplete = true;
         return Ok(Some(log_end));
     }
-    let (data, segment_bytes) = (dir.to_owned(), options.segment_bytes);
-    let files = SnapshotFiles { disk: disk.clone(), data, chain, segment_bytes, memory_bytes: 0 };
+    let files = SnapshotFiles::read_only(dir, disk.clone(), chain);
     let next_height = if data::has_certificate_log(dir) {
         let logs = match MemberLogs::open(dir, disk, chain, reader) {
             Ok(logs) => logs,
@@ -603,6 +637,8 @@ pub struct Auditor {
     history: HistoryTree,
     last: Option<(Hash, Header)>,
     recoveries: Vec<VerifiedHeader>,
+    /// The number of transactions up to the snapshot that the audit started from.
+    earlier_transactions: u64,
     /// The protocol version at which the audit had to stop.
     unsupported: Option<UnsupportedProtocol>,
 }
@@ -617,6 +653,7 @@ impl Auditor {
             history: HistoryTree::open(storage, 0),
             last: None,
             recoveries: Vec::new(),
+            earlier_transactions: 0,
             unsupported: None,
         }
     }

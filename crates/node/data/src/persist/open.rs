@@ -213,7 +213,7 @@ pub fn open(
     }
     let files = SnapshotFiles::new(config, disk, chain);
     let blocks = files.standalone_blocks(&genesis, log.reader())?;
-    let store = open_store(config, chain)?;
+    let store = Arc::new(open_store(config, chain)?);
     let base = || base_of(files.standalone(&genesis, &blocks)?, &files, &genesis, &blocks);
     let load = |base| load_state(config, &genesis, &blocks, &store, base, Role::Executor(None));
     let state = match load(&base) {
@@ -309,7 +309,7 @@ pub fn open_member(
     }
     let (retained, store) = retained.unzip();
     let files = SnapshotFiles::new(config, disk.clone(), chain);
-    let store = store.map_or_else(|| open_store(config, chain), Ok)?;
+    let store = store.map_or_else(|| open_store(config, chain).map(Arc::new), Ok)?;
     let base = || base_of(base, &files, &genesis, &blocks);
     let role = if is_witness(&genesis) { Role::Witness } else { Role::Executor(retained) };
     let state = load_state(config, &genesis, &blocks, &store, &base, role)?;
@@ -413,7 +413,7 @@ fn opened(
     }
 }
 
-fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreError> {
+pub(crate) fn open_store(config: &Config, chain: ChainId) -> Result<DiskStore, StoreError> {
     let path = data::state_path(&config.data);
     if !data::has_state_of(&config.data, chain) {
         let claim = || {
@@ -437,7 +437,7 @@ fn open_store(config: &Config, chain: ChainId) -> Result<Arc<DiskStore>, StoreEr
     }
     let (store, damage) = DiskStore::open(&path, config.cache_shares().store_blocks)?;
     damage.inspect(|error| tracing::warn!(%error, "rebuilding the state store"));
-    Ok(Arc::new(store))
+    Ok(store)
 }
 
 fn open_index(config: &Config) -> Result<Arc<Index>, OpenLedgerError> {

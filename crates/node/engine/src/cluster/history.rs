@@ -26,15 +26,14 @@ use tokio::runtime::Handle;
 /// Interval between two rounds that have nothing to copy.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for a page of blocks or of snapshot chunks.
+/// The time for which a page of blocks or of snapshot chunks may make no progress.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Minimum interval between log lines about progress, or about the same failure.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Limit on the size of a range file, which is built in memory.
 const FILE_BYTES_MAX: u64 = 32 << 20;
-/// The pause between two scrubs of the index, and the bytes that a scrub reads in 100 ms.
-const INDEX_SCRUB_PAUSE: Duration = Duration::from_secs(20);
-const INDEX_SCRUB_STEP_BYTES: usize = 100 << 10;
+/// The bytes that a scrub of the index reads without a pause.
+const INDEX_SCRUB_STEP_BYTES: u64 = 100 << 10;
 
 /// Calls over the bus, for threads that may block. Never use it on `runtime` itself.
 #[expect(missing_docs, reason = "names and types describe the rest")]
@@ -58,7 +57,7 @@ impl Peers for BusPeers {
             let _ = sender.send(all.filter_map(|(peer, it)| Some((peer, it.ok()?))).collect());
         });
         // A runtime that shuts down drops the task, which ends this wait at once.
-        responses.recv_timeout(2 * timeout).unwrap_or_default()
+        responses.recv().unwrap_or_default()
     }
 
     fn suspect(&self, member: u16, reason: String) {
@@ -185,7 +184,7 @@ impl Maintenance {
             membership.voters().filter(|(number, it)| it.executes() && *number != cluster.me);
         for (successor, _) in executors {
             if cluster.live_leader() == Some(cluster.me) {
-                cluster.tell_manager(ToManager::TransferLeadership(successor));
+                cluster.tell_manager(ToManager::TransferLeadership(successor, "restart"));
                 self.health.sleep(Duration::from_secs(1));
             }
         }
@@ -236,7 +235,7 @@ impl Maintenance {
                     .map(|()| Some("the old blocks are indexed"))
             } else if Instant::now() >= scrub_at {
                 self.scrub_index();
-                scrub_at = Instant::now() + INDEX_SCRUB_PAUSE;
+                scrub_at = Instant::now() + kanjo_replica::history::SCRUB_PAUSE;
                 continue;
             } else {
                 Ok(None)
@@ -254,14 +253,14 @@ impl Maintenance {
     }
 
     fn scrub_index(&self) {
-        let (store, mut read) = (&self.reader.store, 0);
+        let (store, mut read, mut total) = (&self.reader.store, 0, 0);
         let scrubbed = store.index.scrub(&mut |bytes| {
-            read += bytes;
+            read += bytes as u64;
             if read < INDEX_SCRUB_STEP_BYTES {
                 return true;
             }
-            read = 0;
-            self.health.sleep(Duration::from_millis(100));
+            total += read;
+            self.health.sleep(kanjo_replica::history::scrub_time(std::mem::take(&mut read), total));
             !self.health.stopping()
                 && !store.index.is_damaged()
                 && !store.index_lacks_available_blocks()

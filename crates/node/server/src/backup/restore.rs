@@ -174,8 +174,12 @@ pub fn restore(
             is_member: ledger.members.current().any(|it| it.certificate.name == node.name()),
         });
     }
-    if let Some((_, dir)) = placed.first().filter(|_| options.audits) {
-        require_valid(dir, progress)?;
+    if let Some(((_, dir), others)) = placed.split_first().filter(|_| options.audits) {
+        require_valid(audit::verify_and_keep(dir, progress)?)?;
+        for state in others.iter().map(|(_, other)| data::state_path(other)) {
+            create_dir(&state)?;
+            copy_content(&data::state_path(dir), &state).map_err(BackupError::io(&state))?;
+        }
     }
     staging.publish(root)?;
     Ok(RestoreReport {
@@ -220,17 +224,13 @@ pub fn restore_blocks(
     if own_hash.is_some_and(|hash| hash != ledger.tip.header_hash.0) {
         return Err(BackupError::Diverged(last).into());
     }
-    require_valid(&staging.path, progress)?;
+    let workspace = Workspace { scratch: staging.path.clone(), ..Workspace::default() };
+    require_valid(audit::verify_in(&staging.path, &workspace, progress)?)?;
     staging.publish(&destination)?;
     Ok(ledger.first_height()..=last)
 }
 
-fn require_valid(dir: &Path, progress: &mut dyn FnMut(Progress)) -> Result<(), Error> {
-    let report = audit::verify_in(
-        dir,
-        &Workspace { scratch: dir.to_owned(), ..Workspace::default() },
-        progress,
-    )?;
+fn require_valid(report: Report) -> Result<(), Error> {
     if report.ok { Ok(()) } else { Err(Error::Invalid(Box::new(report))) }
 }
 

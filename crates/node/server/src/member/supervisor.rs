@@ -12,7 +12,7 @@
 use crate::member::discovery::MembershipDiscovery;
 use crate::member::fencing::{self, Fence};
 use crate::member::{MemberError, MemberFile, directory};
-use crate::node::{Carryover, Repair, RunningNode, StartError, StopReason, start_member};
+use crate::node::{Carryover, Repair, RunningNode, StartError, StopReason, bind, start_member};
 use kanjo_auth::{AuthDir, ClientAuth};
 use kanjo_backup::archive::WithObjectStore;
 use kanjo_integrity::client::Signer;
@@ -20,6 +20,7 @@ use kanjo_node_data::clock::{Clock, SystemClock};
 use kanjo_node_data::config::Config;
 use kanjo_node_data::persist::{data, protocol};
 use kanjo_node_engine::cluster::{MemberOptions, fork};
+use kanjo_node_http::starting::StartProbe;
 use kanjo_proof::LightClient;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_types::Hash;
@@ -131,14 +132,21 @@ impl Supervisor {
         should_stop: &dyn Fn() -> bool,
     ) -> Result<RunningNode, MemberError> {
         let mut repaired = Vec::new();
+        let dir = &self.config.data.clone();
+        let failed = |source| MemberError::Start { dir: dir.clone(), source: Box::new(source) };
+        let listener =
+            carryover.listener.take().map_or_else(|| bind(&self.config), Ok).map_err(failed)?;
+        let _probe = StartProbe::begin(&self.config, &listener)
+            .map_err(|it| failed(StartError::Thread(it)))?;
         loop {
+            carryover.listener = listener.try_clone().ok();
             if fencing::evidence_path(&self.config.data).exists() {
                 return Err(MemberError::Fenced(fencing::reason(&self.config.data)));
             }
             let signer = (self.environment.signer)()?;
             let vote_key = signer.vote_key();
             let started = self.start_from(carryover, signer);
-            let Err(MemberError::Start { dir, source }) = &started else { return started };
+            let Err(MemberError::Start { source, .. }) = &started else { return started };
             let StartError::Open(error) = &**source else { return started };
             let is_new =
                 |damage: &_| repaired.iter().filter(|it| *it == damage).count() < REPAIRS_MAX;
@@ -147,9 +155,7 @@ impl Supervisor {
             let config = &self.config;
             let options = &self.options;
             let disk = &self.environment.disk;
-            Repair { config, options, disk, vote_key, should_stop }
-                .run(damage)
-                .map_err(|source| MemberError::Start { dir: dir.clone(), source: source.into() })?;
+            Repair { config, options, disk, vote_key, should_stop }.run(damage).map_err(failed)?;
             repaired.push(damage);
         }
     }

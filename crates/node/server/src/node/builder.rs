@@ -236,9 +236,8 @@ impl NodeBuilder {
         let pending = self.pending_headers.clone();
         let split = self.config.split_policy();
         let pool = SubChainPool::new(split.sub_chains_max, self.metrics.clone());
-        let cluster = self.cluster.clone();
         let handles = SequencerHandles {
-            in_flight_limit: Box::new(move || cluster.as_ref().map(|it| it.in_flight_limit())),
+            cluster: self.cluster.clone().map(|it| it as _),
             cpu_clock: Default::default(),
             pool: pool.map_err(StartError::Thread)?,
             messages,
@@ -254,6 +253,10 @@ impl NodeBuilder {
             closes_early: self.config.closes_blocks_early,
             transactions_max: self.config.block_transactions_max,
             bytes_max: self.config.block_bytes_max,
+            unfinalized_bytes_min: match self.cluster {
+                Some(_) => kanjo_replica::pipeline::UNFINALIZED_BYTES_MIN,
+                None => usize::MAX,
+            },
             split,
             flush_interval: (!self.is_witness())
                 .then(|| Duration::from_secs(self.config.flush_interval_s)),

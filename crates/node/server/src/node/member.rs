@@ -146,7 +146,7 @@ pub(crate) fn start_member(
     let queues = builder.start_write_behind(&log, files)?;
     let write_behind =
         commit.start_certificate_writer(&mut builder, &cluster, certificates, &log, queues)?;
-    commit.start_signing(&mut builder, &cluster, signer, requests)?;
+    commit.start_signing(&mut builder, &cluster, signer, requests, &log)?;
     let proposals = commit.start_finality(&mut builder, &cluster, initial, events, write_behind)?;
 
     let dir = data::raft_path(&builder.config.data);
@@ -323,8 +323,10 @@ impl CommitPath {
         cluster: &Arc<ClusterState>,
         signer: Box<dyn Signer>,
         requests: Receiver<ToSign>,
+        log: &BlockLog,
     ) -> Result<(), StartError> {
         let signing = SigningThread {
+            log: log.reader(),
             health: builder.health.clone(),
             metrics: builder.metrics.clone(),
             cluster: cluster.clone(),

@@ -28,6 +28,7 @@ use kanjo_node_data::persist::watermark;
 use kanjo_node_engine::pipeline::publish::WriteBehind;
 use kanjo_node_engine::pipeline::sealer::CertifyMode;
 use kanjo_node_engine::pipeline::writer::Writer;
+use kanjo_node_http::starting::StartProbe;
 use kanjo_replica::pipeline::STAGE_QUEUE;
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_transport::ConnectionError;
@@ -125,7 +126,7 @@ pub enum StopError {
 }
 
 /// Binds the HTTP API's address, if the node's access control permits listening there.
-fn bind(config: &Config) -> Result<TcpListener, StartError> {
+pub(crate) fn bind(config: &Config) -> Result<TcpListener, StartError> {
     let address = config.listen;
     Gate::check(Some(&config.data), address, &config.access)?;
     TcpListener::bind(address).map_err(|source| StartError::Listen { address, source })
@@ -157,6 +158,7 @@ pub fn start_with(
     clock: Arc<dyn Clock>,
 ) -> Result<RunningNode, StartError> {
     let listener = bind(&config)?;
+    let probe = StartProbe::begin(&config, &listener).map_err(StartError::Thread)?;
     let again = (config.clone(), disk.clone(), clock.clone());
     let (opened, log, voter) = open::open(&config, disk.clone())?;
     let files = SnapshotFiles::new(&config, disk, opened.genesis.chain_id());
@@ -185,6 +187,7 @@ pub fn start_with(
         metrics: builder.metrics.clone(),
     };
     builder.threads.spawn(threads::Group::Stage, "writer", move || writer.run())?;
+    drop(probe);
     let mut node = builder.finish(listener, gate, None)?;
     let (config, disk, clock) = again;
     let listen = node.address();

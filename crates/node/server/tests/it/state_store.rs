@@ -446,3 +446,15 @@ fn a_snapshot_has_the_same_chunks_whatever_memory_built_it() {
     assert!(rows < 2 * HOLDS as u64, "new holds have taken the slots of retired ones");
     cluster.stop_all();
 }
+
+#[test]
+fn probes_are_answered_while_a_start_takes_long() {
+    let ledger = TestLedger::new(2);
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _probe = kanjo_node_http::starting::StartProbe::begin(&ledger.config(), &listener).unwrap();
+    assert_eq!(get(address, "/health/live").status, 200);
+    let ready = get(address, "/health/ready");
+    assert!(ready.status == 503 && ready.text().starts_with("starting: "), "{}", ready.text());
+    assert_eq!(get(address, "/v1/status").code(), "not_ready");
+}

@@ -140,7 +140,7 @@ impl LogReader {
                 let condition = condition(&used, &table, is_valid, header.is_rewritten);
                 Scrub {
                     heights: header.start.height..table.next.height,
-                    bytes: end_offset,
+                    bytes: header.file_bytes,
                     condition,
                 }
             }
