@@ -390,7 +390,7 @@ impl Cluster {
         let Some(to) = byzantine_node.or_else(|| self.rng.pick(&others)) else { return };
         self.sim.trace.record(format!("n{} is asked to transfer leadership to n{to}", leader.me));
         if self.rng.below(2) == 0 {
-            leader.tell_manager(ToManager::TransferLeadership(to));
+            leader.tell_manager(ToManager::TransferLeadership(to, "fault"));
             return;
         }
         // Transfer leadership directly, without draining the pipeline first.

@@ -39,6 +39,12 @@ pub enum InjectedBug {
     NoStepDown,
     /// A flush is written before the certificate of its height.
     FlushEarly,
+    /// A transfer must complete within its time to live, however slow the link is.
+    FixedDeadlines,
+    /// A leader queues every request.
+    NoShedding,
+    /// A leader takes its peers' flushes for instantaneous.
+    YieldToEquals,
 }
 
 impl InjectedBug {
@@ -156,6 +162,10 @@ pub struct SimContext {
     pub storage: Mutex<StorageCounts>,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
+    /// The time that a flush takes on every member, on top of its random one.
+    pub(crate) flush_time: Mutex<Duration>,
+    /// Whether this is a [stress scenario](crate::stress).
+    pub(crate) is_stressed: bool,
     /// The writer that hangs on each node, and until when.
     hung_writers: Mutex<BTreeMap<u16, (Writer, Duration)>>,
     /// The end of the outage of each unavailable sentinel.
@@ -184,6 +194,8 @@ impl SimContext {
             clocks: Clocks::default(),
             storage: Mutex::default(),
             slow_disks: Mutex::default(),
+            flush_time: Mutex::default(),
+            is_stressed: false,
             hung_writers: Mutex::default(),
             sentinel_outages: Mutex::default(),
             is_adversary_active: AtomicBool::new(true),

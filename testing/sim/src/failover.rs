@@ -49,9 +49,12 @@ pub struct MeasurementError {
 pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, MeasurementError> {
     let cache_sizes =
         if matches!(isolation, Isolation::HungStateStore) { &[0] } else { UNLIMITED_CACHE };
-    on_healthy_cluster(seed, cache_sizes, async |sim, cluster, _| {
-        cut_off_leader(sim, cluster, isolation).await
-    })
+    on_healthy_cluster(
+        seed,
+        cache_sizes,
+        |_| {},
+        async |sim, cluster, _| cut_off_leader(sim, cluster, isolation).await,
+    )
 }
 
 /// Starts an honest cluster with the timeouts of a real node, and runs `experiment` once its
@@ -59,6 +62,7 @@ pub fn measure(seed: u64, isolation: Isolation) -> Result<Duration, MeasurementE
 pub(crate) fn on_healthy_cluster<T: Send>(
     seed: u64,
     cache_sizes: &'static [usize],
+    prepare: impl FnOnce(&mut SimContext),
     experiment: impl AsyncFnOnce(&Arc<SimContext>, &mut Cluster, &Clients) -> Option<T>,
 ) -> Result<T, MeasurementError> {
     Rt::with_seed(seed).block_on(async move {
@@ -67,7 +71,9 @@ pub(crate) fn on_healthy_cluster<T: Send>(
         let plan = Plan { byzantine_node: None, timing: Timing::Production, cache_sizes, ..plan };
         let trace = Arc::new(Trace::new(LINES_RETAINED, false));
         let checker = InvariantChecker::new(plan.genesis(), trace);
-        let sim = Arc::new(SimContext::new(plan.genesis(), checker, &rng, None));
+        let mut sim = SimContext::new(plan.genesis(), checker, &rng, None);
+        prepare(&mut sim);
+        let sim = Arc::new(sim);
         let mut cluster = Cluster::new(sim.clone(), plan.clone());
         let clients = Clients::start(&sim, plan.accounts, plan.accounts);
         let is_healthy =

@@ -36,30 +36,35 @@ pub fn measure(
     count: u32,
     interval: Duration,
 ) -> Result<Latencies, MeasurementError> {
-    on_healthy_cluster(seed, UNLIMITED_CACHE, async |sim, cluster, clients| {
-        clients.stop();
-        let latency = conditions.latency;
-        let leader = sim.net.member(cluster.running().find(|member| member.is_leader())?.me)?;
-        let term = leader.raft()?.status().term;
-        sim.net.set_conditions(NetworkConditions { latency, ..NetworkConditions::default() });
-        run_for(cluster, IDLE_TIME).await;
-        sim.net.set_conditions(conditions);
-        let latencies = Arc::new(Mutex::new(Vec::new()));
-        for number in 0..count {
-            let (until, salt) = (clock_ms(60_000), u64::MAX - u64::from(number));
-            let payment = fixtures::payment(&sim.genesis, 0, 1, 1, until, salt)?;
-            let (leader, latencies) = (leader.clone(), latencies.clone());
-            spawn(async move {
-                sleep(interval * number).await;
-                let (began, raw) = (since_start(), Bytes::from(codec::to_bytes(&payment)));
-                if let Some(Outcome::Recorded { .. }) = leader.submit(raw).await {
-                    latencies.lock().push(since_start() - began);
-                }
-            });
-        }
-        wait(cluster, |_| latencies.lock().len() == count as usize).await?;
-        let mut sorted = latencies.lock().clone();
-        sorted.sort();
-        leader.leads_in(term).then(|| Latencies { sorted, window: sim.net.window_counts() })
-    })
+    on_healthy_cluster(
+        seed,
+        UNLIMITED_CACHE,
+        |_| {},
+        async |sim, cluster, clients| {
+            clients.stop();
+            let latency = conditions.latency;
+            let leader = sim.net.member(cluster.running().find(|member| member.is_leader())?.me)?;
+            let term = leader.raft()?.status().term;
+            sim.net.set_conditions(NetworkConditions { latency, ..NetworkConditions::default() });
+            run_for(cluster, IDLE_TIME).await;
+            sim.net.set_conditions(conditions);
+            let latencies = Arc::new(Mutex::new(Vec::new()));
+            for number in 0..count {
+                let (until, salt) = (clock_ms(60_000), u64::MAX - u64::from(number));
+                let payment = fixtures::payment(&sim.genesis, 0, 1, 1, until, salt)?;
+                let (leader, latencies) = (leader.clone(), latencies.clone());
+                spawn(async move {
+                    sleep(interval * number).await;
+                    let (began, raw) = (since_start(), Bytes::from(codec::to_bytes(&payment)));
+                    if let Some(Outcome::Recorded { .. }) = leader.submit(raw).await {
+                        latencies.lock().push(since_start() - began);
+                    }
+                });
+            }
+            wait(cluster, |_| latencies.lock().len() == count as usize).await?;
+            let mut sorted = latencies.lock().clone();
+            sorted.sort();
+            leader.leads_in(term).then(|| Latencies { sorted, window: sim.net.window_counts() })
+        },
+    )
 }

@@ -41,6 +41,7 @@ pub mod plan;
 pub mod proofs;
 pub mod rng;
 pub mod run;
+pub mod stress;
 pub mod time;
 pub mod trace;
 mod workload;

@@ -13,6 +13,7 @@ use crate::rng::SimRng;
 use crate::time::{ms, since_start, sleep, spawn, timeout};
 use bytes::Bytes;
 use kanjo_transport::bus::{BusError, Topic};
+use kanjo_transport::mesh::TrafficClass;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,6 +44,11 @@ pub struct NetworkConditions {
     pub slow_max_us: u64,
     /// The one-way delay that every message between members has on top of its random one.
     pub latency: Duration,
+    /// The bytes of entries and of fetched data that each member can send per second, if limited.
+    /// Other messages pass them.
+    pub bytes_per_s: Option<u32>,
+    /// Whether the time for that counts against a call's time to live, which is a bug.
+    pub has_fixed_deadlines: bool,
 }
 
 /// Counts that show how much of pipelined replication a run has exercised.
@@ -84,6 +90,8 @@ struct State {
     blocked: BTreeMap<(u16, u16), Duration>,
     conditions: NetworkConditions,
     append_lanes: BTreeMap<(u16, u16), AppendLane>,
+    /// The time until which each member's link is busy.
+    busy_until: BTreeMap<u16, Duration>,
     window: WindowCounts,
     delivered: u64,
     lost: u64,
@@ -227,6 +235,24 @@ impl Net {
         Some(latency + self.rng.micros(100, max_us))
     }
 
+    /// Queues a body on the link of `from`, and returns the time until it has passed that.
+    fn transmit(&self, from: u16, topic: Topic, bytes: usize) -> Duration {
+        let (state, now) = (&mut *self.state.lock(), since_start());
+        let is_transfer = TrafficClass::of(topic) != TrafficClass::Control;
+        let Some(rate) = state.conditions.bytes_per_s.filter(|_| is_transfer) else {
+            return Duration::ZERO;
+        };
+        let until = state.busy_until.entry(from).or_default();
+        *until = now.max(*until) + Duration::from_secs(bytes as u64) / rate;
+        *until - now
+    }
+
+    /// Works like [`kanjo_transport::bus::Bus::is_transferring_entries`].
+    #[must_use]
+    pub fn is_transferring(&self, from: u16) -> bool {
+        self.state.lock().busy_until.get(&from).is_some_and(|until| *until > since_start())
+    }
+
     fn is_duplicated(&self) -> bool {
         let ppm = self.state.lock().conditions.duplicate_ppm;
         self.rng.chance_ppm(ppm)
@@ -244,6 +270,9 @@ impl Net {
         body: Bytes,
         ttl: Duration,
     ) -> Result<Bytes, BusError> {
+        let transmission = self.transmit(from, topic, body.len());
+        let is_fixed = self.state.lock().conditions.has_fixed_deadlines;
+        let ttl = if is_fixed { ttl } else { ttl + transmission };
         let call = async {
             if !self.state.lock().know_each_other(from, to) {
                 return Err(BusError::Unreachable { to, why: "not a member".to_owned() });
@@ -253,7 +282,7 @@ impl Net {
                 self.count_fault(append.as_ref(), |counts| &mut counts.lost_requests);
                 return std::future::pending().await;
             };
-            sleep(delay).await;
+            sleep(transmission + delay).await;
             append.iter().for_each(|append| self.count_arrival(append));
             let Some(member) = self.member(to) else {
                 return Err(BusError::Unreachable { to, why: "down".to_owned() });

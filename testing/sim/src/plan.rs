@@ -166,6 +166,7 @@ impl Plan {
             slow_max_us: rng.between(2_000, 60_000),
             // Long enough for several appends to be in flight.
             latency: crate::time::ms(if bug.is_none() { 4 * severity } else { 0 }),
+            ..NetworkConditions::default()
         };
         let mut faults = Self::faults(rng, bug);
         let reboots = faults.iter().any(|fault| !fault.spares_clocks());

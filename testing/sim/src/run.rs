@@ -1,6 +1,6 @@
 //! Runs one simulation from a seed and reports its invariant violations.
 
-use crate::byzantine::{ByzantineBehaviour, ByzantineCounts, POSTDATE_MS};
+use crate::byzantine::ByzantineCounts;
 use crate::checker::InvariantChecker;
 use crate::clients::Clients;
 use crate::cluster::Cluster;
@@ -162,7 +162,7 @@ async fn run_scenario(seed: u64, options: Options) -> Report {
     run_fault_phase(&sim, &plan, &mut cluster).await;
     cluster.end_faults();
     if let Some(outage) = plan.outage {
-        run_outage_phase(&sim, &plan, &mut cluster, outage).await;
+        run_outage_phase(&sim, &mut cluster, outage).await;
     }
     let recovery = recover(&sim, &plan, &mut cluster, &clients).await;
     clients.stop();
@@ -225,41 +225,13 @@ async fn run_fault_phase(sim: &Arc<SimContext>, plan: &Plan, cluster: &mut Clust
     }
 }
 
-/// The time by which the cluster must have recovered.
-///
-/// A leader whose disk is full can vote beyond the end of its log. After a power failure it cannot
-/// tell that from a loss, and supports only a candidate with the longest log. If that log is a
-/// postdater's, nobody leads until the time of its last block has come. That is two faults at once,
-/// so the wait is excused, but only for that long.
-struct Deadline {
-    at: Duration,
-    latest: Duration,
-}
-
-impl Deadline {
-    fn start(plan: &Plan) -> Self {
-        let at = since_start() + RECOVERY_TIMEOUT;
-        let postdates =
-            plan.byzantine_node.is_some_and(|(_, it)| it.includes(ByzantineBehaviour::Postdater));
-        Self { at, latest: if postdates { at + ms(POSTDATE_MS) } else { at } }
-    }
-
-    /// Returns whether the time is up. Call it at every tick.
-    fn has_passed(&mut self, cluster: &Cluster) -> bool {
-        if cluster.running().any(|member| member.is_recovering()) {
-            self.at = self.latest.min(since_start() + RECOVERY_TIMEOUT);
-        }
-        since_start() > self.at
-    }
-}
-
 /// Waits until the cluster is healthy, and then demands progress without a minority.
-async fn run_outage_phase(sim: &SimContext, plan: &Plan, cluster: &mut Cluster, outage: Outage) {
-    let mut deadline = Deadline::start(plan);
+async fn run_outage_phase(sim: &SimContext, cluster: &mut Cluster, outage: Outage) {
+    let deadline = since_start() + RECOVERY_TIMEOUT;
     while sim.checker.violations().is_empty() {
         match (cluster.recovery_blocker(), cluster.stable_leader()) {
             (None, Some(leader)) => return cluster.run_without_minority(leader, outage).await,
-            (blocker, _) if deadline.has_passed(cluster) => {
+            (blocker, _) if since_start() > deadline => {
                 report_no_recovery(sim, cluster, blocker.as_deref().unwrap_or("no stable leader"));
             }
             _ => run_for(cluster, TICK).await,
@@ -280,7 +252,7 @@ async fn recover(
     cluster: &mut Cluster,
     clients: &Clients,
 ) -> Option<Duration> {
-    let (begin, mut deadline) = (since_start(), Deadline::start(plan));
+    let begin = since_start();
     let acknowledged = sim.checker.counts().0;
     let mut stopped_at = None;
     loop {
@@ -315,7 +287,7 @@ async fn recover(
             }
             _ => {}
         }
-        if deadline.has_passed(cluster) {
+        if passed > RECOVERY_TIMEOUT {
             report_no_recovery(sim, cluster, missing.as_deref().unwrap_or("rest"));
             return None;
         }

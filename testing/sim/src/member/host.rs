@@ -54,8 +54,8 @@ impl Host for Member {
         (tip.height, tip.time_ms)
     }
 
-    fn waits_for_flush(&self) -> bool {
-        self.storage.is_saturated()
+    fn storage(&self) -> &kanjo_cache::Storage {
+        &self.storage
     }
 
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {
@@ -145,6 +145,10 @@ impl Bus for Member {
             Some(Ok(votes)) => equivocator::publish_votes(self, &votes),
             _ => Self::publish(self, topic, &body),
         }
+    }
+
+    fn is_transferring_entries(&self) -> bool {
+        self.sim.net.is_transferring(self.me)
     }
 }
 

@@ -46,6 +46,7 @@ use kanjo_replica::control::signing::ToSign;
 use kanjo_replica::control::{ControlState, fetch};
 use kanjo_replica::pipeline::sealer::Sealer;
 use kanjo_replica::storage::Tip;
+use kanjo_replica::watchdog::PeerReport;
 use kanjo_store::faults::FaultyDisk;
 use kanjo_transport::bus::{BoxFuture, Topic};
 use kanjo_types::membership::Membership;
@@ -112,6 +113,7 @@ pub struct Member {
     pending_headers: Mutex<BTreeMap<u64, Hash>>,
     /// The connection that all submissions count as coming from.
     caller: Caller,
+    shedder: kanjo_replica::pipeline::shedding::Shedder,
     /// The height after the last released one.
     pub(crate) next_release: AtomicU64,
     pub(crate) certificates: kanjo_store::log::LogReader,
@@ -289,15 +291,23 @@ impl Member {
                         .map_err(|error| RequestError::Raft(error.into()))
                 })
             }
-            Topic::Ping => Box::pin(async move {
-                let tip = self.tip.lock().height;
-                Ok(self.with_clock(|clock| self.answer_ping(clock, tip)))
-            }),
+            Topic::Ping => Box::pin(async move { Ok(self.peer_report()) }),
             Topic::Fetch => Box::pin(async move { self.certificates_from(&body) }),
             Topic::Recovery => Box::pin(async move { self.report() }),
             Topic::Notices => Box::pin(async move { Ok(self.serve_notice(from, body).await?) }),
             other => Box::pin(async move { Err(RequestError::OneWayTopic(other)) }),
         }
+    }
+
+    fn peer_report(&self) -> Bytes {
+        let tip = self.tip.lock().height;
+        let answer = self.with_clock(|clock| self.answer_ping(clock, tip));
+        if self.sim.injected_bug != Some(crate::InjectedBug::YieldToEquals) {
+            return answer;
+        }
+        // To the leader, every other member's disk seems faster than its own.
+        let Ok(report) = codec::from_bytes(&answer) else { return answer };
+        codec::to_bytes(&PeerReport { disk_delays_ms: [0; 2], ..report }).into()
     }
 
     fn certificates_from(&self, body: &[u8]) -> Result<Bytes, RequestError> {

@@ -1,11 +1,14 @@
 //! Admission, and the task that drives the node's [sequencer](kanjo_replica::pipeline::sequencer).
 
 use super::Member;
-use crate::time::{monotonic, ms, sleep, timeout};
+use crate::context::InjectedBug;
+use crate::time::{Rt, monotonic, ms, sleep, timeout};
 use bytes::Bytes;
+use futures_util::future::OptionFuture;
 use kanjo_api::SubmitOutcome;
 use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
+use kanjo_replica::pipeline::UNFINALIZED_BYTES_MIN;
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_replica::pipeline::sequencer::{
@@ -45,17 +48,33 @@ impl Member {
     pub(crate) async fn submit(&self, raw: Bytes) -> Option<Outcome> {
         let raws = std::slice::from_ref(&raw);
         let (submission, response) = Submission::new(self.caller.clone(), false, raws, Vec::new());
+        if self.sheds_load() && self.shedder.refuses(self.caller.client(), 1) {
+            return Some(Outcome::Refused(Refusal::Overloaded));
+        }
+        // A member that stops drops the submission, which ends the wait. This copy would not.
+        let watched = self.sheds_load().then(|| submission.clone());
         let admitted = self.guard(|| self.admit(raw))?;
         let (item, estimate_us) = admitted.unwrap_or_else(|why| (Item::Refused(why), 0));
         let items = vec![item].into_iter();
         let job = CheckedJob { submission, first: 0, end: 1, items, estimate_us, memory: None };
         self.inboxes.sequencer.send(Message::Checked(vec![job])).ok()?;
-        Some(match response.await.ok()?.0.pop()? {
+        let shed = OptionFuture::from(watched.as_ref().map(|it| self.shedder.shed::<Rt>(it)));
+        let response = tokio::select! {
+            biased;
+            response = response => response,
+            Some(()) = shed => return Some(Outcome::Refused(Refusal::Overloaded)),
+        };
+        Some(match response.ok()?.0.pop()? {
             SubmitOutcome::Recorded { id, height, position, result, .. } => {
                 Outcome::Recorded { id, height, position, result }
             }
             SubmitOutcome::Refused { refusal, .. } => Outcome::Refused(refusal),
         })
+    }
+
+    /// Only the stress scenarios shed load, because the others' few clients never cause any.
+    fn sheds_load(&self) -> bool {
+        self.sim.is_stressed && self.sim.injected_bug != Some(InjectedBug::NoShedding)
     }
 
     /// Checks a transaction against the current ledger, and estimates its execution time.
@@ -140,6 +159,11 @@ impl Environment for SequencerTask {
         None
     }
 
+    /// The faults include changes that cost the quorum for a while.
+    fn live_members(&self) -> Option<kanjo_replica::pipeline::quorum_guard::LiveMembers> {
+        None
+    }
+
     fn threads(&self) -> &dyn SubChainThreads {
         self
     }
@@ -167,6 +191,7 @@ pub(super) async fn run(
         // Small, so that blocks fill up and follow each other closely.
         transactions_max: member.rng.pick(&[2, 16, 16, 16]).unwrap_or(16),
         bytes_max: 8 << 20,
+        unfinalized_bytes_min: if member.sim.is_stressed { 8 << 10 } else { UNFINALIZED_BYTES_MIN },
         // Members differ, and the rate is low enough for the simulated load.
         split: SplitPolicy { sub_chains_max: 4 - usize::from(member.me % 4), split_rate: 2 },
         flush_interval: member.rng.pick(&FLUSH_INTERVALS_MS).filter(|_| !member.is_witness).map(ms),

@@ -155,8 +155,10 @@ pub(super) async fn run(
         if !member.is_alive() {
             return;
         }
+        let log = member.raft().and_then(|raft| raft.log().hard_state().ok());
+        let logged_to = log.map_or(0, |log| log.durable.height + 1);
         let more = std::iter::from_fn(|| inbox.try_recv().ok());
-        let step = signing.step(&member.control, first.into_iter().chain(more));
+        let step = signing.step(&member.control, first.into_iter().chain(more), logged_to);
         match step {
             Step::Continue => {}
             Step::Signed(mut votes) => {

@@ -112,6 +112,7 @@ pub async fn start(
         recent: Mutex::default(),
         raft: Mutex::default(),
         in_flight: Arc::new(tokio::sync::Semaphore::new(IN_FLIGHT_BLOCKS_MAX)),
+        shedder: Default::default(),
         alive: AtomicBool::new(true),
         ended: Mutex::default(),
     });

@@ -219,6 +219,10 @@ impl Member {
     /// Waits for as long as the next write of `writer` takes, or until the member dies.
     pub(super) async fn await_disk(&self, writer: Writer) {
         sleep(self.sim.disk_latency(self.me)).await;
+        let flush_time = *self.sim.flush_time.lock();
+        if writer == Writer::State && !flush_time.is_zero() {
+            sleep(flush_time).await;
+        }
         while self.is_alive() && self.sim.hung_writer(self.me) == Some(writer) {
             sleep(ms(10)).await;
         }

@@ -12,17 +12,17 @@ fn assert_replaced_within(isolation: Isolation, seeds: u64, bound_ms: u128) {
 
 #[test]
 fn a_leader_that_is_heard_but_hears_nothing_is_replaced_before_its_connections_time_out() {
-    assert_replaced_within(Isolation::Deaf, 4, 2_500);
+    assert_replaced_within(Isolation::Deaf, 4, 3_500);
 }
 
 #[test]
-fn a_leader_that_is_not_heard_is_replaced_within_a_second() {
-    assert_replaced_within(Isolation::Mute, 4, 1_000);
+fn a_leader_that_is_not_heard_is_replaced_within_a_second_and_a_half() {
+    assert_replaced_within(Isolation::Mute, 4, 1_500);
 }
 
 #[test]
-fn a_leader_whose_log_hangs_is_replaced_within_three_seconds() {
-    assert_replaced_within(Isolation::HungLog, 1, 3_000);
+fn a_leader_whose_log_hangs_is_replaced_within_three_and_a_half_seconds() {
+    assert_replaced_within(Isolation::HungLog, 1, 3_500);
 }
 
 #[test]

@@ -26,6 +26,7 @@ fn faults_in_a_wide_window_cause_neither_a_failover_nor_a_stall() {
         slow_ppm: 100_000,
         slow_max_us: 80_000,
         latency: LINK_DELAY,
+        ..NetworkConditions::default()
     };
     let window = measure(0, conditions, 150, ms(10)).unwrap().window;
     let faults = [window.lost_requests, window.lost_responses, window.duplicated, window.reordered];

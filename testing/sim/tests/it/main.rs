@@ -7,3 +7,4 @@ mod failover;
 mod history;
 mod latency;
 mod seeds;
+mod stress;
