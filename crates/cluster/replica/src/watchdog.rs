@@ -30,6 +30,10 @@ pub const STALENESS_MAX_MS: u64 = 2_000;
 const STALL_MS: u64 = 3_000;
 /// Time without a certificate becoming durable, while one waits, after which the disk has stalled.
 const DISK_STALL_MS: u64 = 2_000;
+/// A member yields to peers only if its disk has been waiting this many times as long as theirs.
+const DISK_DELAY_RATIO: u64 = 3;
+/// Time for which the longest wait for the disk is reported, unless no other has ended since.
+const DISK_DELAY_KEPT_MS: u64 = 60_000;
 /// Time for which a leader may lack a trusted time: long enough for a round of pings.
 const CLOCK_GRACE_MS: u64 = 1_500;
 
@@ -76,6 +80,11 @@ pub struct PeerReport {
     pub can_sign: bool,
     /// Whether its free disk space is below the reserve for operators.
     pub is_disk_low: bool,
+    /// Whether it is building a snapshot.
+    pub builds_snapshot: bool,
+    /// The longest recent wait for a certificate to become durable, and for a flush, in
+    /// milliseconds. A wait that has not ended counts too.
+    pub disk_delays_ms: [u64; 2],
     /// The lowest height that is not final on it, if it is a leader that is ready.
     pub leadership: Result<u64, NotReady>,
 }
@@ -95,8 +104,49 @@ pub enum StepDown {
     /// Its log or its certificates are not being written. The followers could still commit its
     /// entries, but it votes at most [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) heights beyond
     /// the certificates on its disk, so payments would stall. Or its execution waits for a flush.
+    /// The disks of a quorum are much faster.
     #[error("its disk has stalled")]
     DiskStalled,
+}
+
+impl StepDown {
+    /// Returns the stable name of the reason.
+    #[must_use]
+    pub fn code(self) -> &'static str {
+        match self {
+            Self::QuorumLost => "quorum_lost",
+            Self::Clock(_) => "clock",
+            Self::FutureBlock => "future_block",
+            Self::DiskStalled => "disk_stalled",
+        }
+    }
+}
+
+/// The time that one kind of write takes.
+#[derive(Debug, Clone, Copy, Default)]
+struct DiskDelay {
+    /// The number of the write that is in progress, and when it was first seen.
+    pending: Option<(u64, u64)>,
+    /// The longest recent write, and when it ended.
+    longest: (u64, u64),
+}
+
+impl DiskDelay {
+    /// Notes which write is in progress, and returns for how long it has been.
+    fn observe(&mut self, pending: Option<u64>, now_ms: u64) -> u64 {
+        if let Some((_, since_ms)) = self.pending.take_if(|(it, _)| Some(*it) != pending) {
+            let (took_ms, (longest_ms, at_ms)) = (now_ms.abs_diff(since_ms), self.longest);
+            if took_ms >= longest_ms || now_ms.abs_diff(at_ms) > DISK_DELAY_KEPT_MS {
+                self.longest = (took_ms, now_ms);
+            }
+        }
+        self.pending = self.pending.or(pending.map(|number| (number, now_ms)));
+        self.pending_ms(now_ms)
+    }
+
+    fn pending_ms(&self, now_ms: u64) -> u64 {
+        self.pending.map_or(0, |(_, since_ms)| now_ms.abs_diff(since_ms))
+    }
 }
 
 /// A member's state at one tick.
@@ -114,8 +164,14 @@ pub struct Observation<'a> {
     pub membership: &'a Membership,
     /// The lowest height that is not final on this member.
     pub next_final: u64,
-    /// The lowest height whose entry, certificate or execution waits for the disk.
+    /// The lowest height whose entry or certificate waits for the disk.
     pub unpersisted: Option<u64>,
+    /// The height of the state store, while a flush is in progress.
+    pub flushing: Option<u64>,
+    /// Whether execution waits for that flush.
+    pub waits_for_flush: bool,
+    /// Whether entries are on their way over a slow link.
+    pub is_transferring: bool,
     /// The time of the newest final block.
     pub last_block_ms: u64,
     /// Whether a block that this member has executed is not committed yet.
@@ -161,17 +217,17 @@ pub struct Watchdog {
     targets: VecDeque<(u64, u64)>,
     /// The latest obstacle, and when it was seen.
     obstacle: Option<(u64, NotReady)>,
-    /// When each peer last reported that it can sign.
-    signers: BTreeMap<u16, u64>,
+    /// Each peer's last report, and when it arrived.
+    reports: BTreeMap<u16, (u64, PeerReport)>,
     is_disk_low: bool,
-    /// The peers whose last report said that their disk space is low.
-    low_disks: BTreeSet<u16>,
+    /// Whether this member is building a snapshot.
+    pub builds_snapshot: bool,
     /// The term, commit index and end of the log at the last tick, and whether they were examined.
     tail: ((u64, Option<u64>, Option<u64>), bool),
     /// The height and time of the last uncommitted block that was examined.
     uncommitted: Option<(u64, u64)>,
-    /// The lowest final height that waits for the disk, and since when it has been the lowest.
-    unpersisted: Option<(u64, u64)>,
+    /// The waits for certificates, and for flushes.
+    disk_delays: [DiskDelay; 2],
 }
 
 /// Returns whether evidence from `at_ms` still counts.
@@ -219,14 +275,22 @@ impl Watchdog {
     /// Returns whether `peer` can sign at the monotonic time `now_ms`, and has disk space.
     #[must_use]
     pub fn peer_has_space(&self, peer: u16, now_ms: u64) -> bool {
-        self.peer_can_sign(peer, now_ms) && !self.low_disks.contains(&peer)
+        self.report_of(peer, now_ms).is_some_and(|it| it.can_sign && !it.is_disk_low)
+    }
+
+    /// Returns whether a peer is building a snapshot at the monotonic time `now_ms`.
+    #[must_use]
+    pub fn peer_builds_snapshot(&self, now_ms: u64) -> bool {
+        self.reports.values().any(|(at_ms, it)| it.builds_snapshot && is_fresh(*at_ms, now_ms))
     }
 
     /// Returns whether member `me`, as leader, could finalise blocks only with a peer whose disk
     /// space is low. A peer that the quorum can do without stops nobody.
     #[must_use]
     pub fn needs_low_disk(&self, membership: &Membership, me: u16, now_ms: u64) -> bool {
-        self.low_disks.iter().any(|peer| self.peer_can_sign(*peer, now_ms))
+        self.reports
+            .iter()
+            .any(|(peer, (_, it))| it.is_disk_low && self.peer_can_sign(*peer, now_ms))
             && !membership.is_quorum(|number| number == me || self.peer_has_space(number, now_ms))
     }
 
@@ -238,9 +302,7 @@ impl Watchdog {
         }
         self.started_ms.get_or_insert(now_ms);
         self.leader = raft.leader.filter(|leader| *leader != seen.me);
-        let is_disk_stalled = self.observe_disk(seen, now_ms);
-        // If all disks stall, nobody is replaceable, and so one member remains the leader.
-        self.can_sign = seen.can_sign && !is_disk_stalled;
+        let yields_for_disk = self.observe_disk(seen, now_ms);
         let has_advanced =
             std::mem::replace(&mut self.next_final, seen.next_final) < seen.next_final;
         self.reach_targets();
@@ -249,7 +311,6 @@ impl Watchdog {
         // since its log is longest, and then commit nothing, since followers refuse that block.
         let has_future_block = self.uncommitted.is_some_and(|(_, at_ms)| clock.is_future(at_ms));
         let distrust = clock.block_time_ms(0).err();
-        let yields_for_disk = is_disk_stalled && self.is_replaceable(seen, now_ms);
         let may_campaign = distrust.is_none() && !has_future_block && !yields_for_disk;
         if raft.role != Role::Leader {
             self.term = None;
@@ -268,7 +329,9 @@ impl Watchdog {
             progress_ms: now_ms,
             trusted_ms: now_ms,
         });
-        if has_advanced || (raft.last_log < Some(seen.next_final) && !seen.has_uncommitted) {
+        let is_idle = raft.last_log < Some(seen.next_final) && !seen.has_uncommitted;
+        let is_replicating = seen.is_transferring && raft.committed < raft.last_log;
+        if has_advanced || is_idle || is_replicating {
             term.progress_ms = now_ms;
         }
         if distrust.is_none() {
@@ -293,21 +356,28 @@ impl Watchdog {
         Decision { step_down, may_campaign }
     }
 
-    /// Records the disk's progress, and returns whether it has stalled.
+    /// Records the disk's progress. Returns whether it has stalled, and a quorum of peers would do
+    /// better. Where all disks are equally slow, the next leader would wait as long.
     fn observe_disk(&mut self, seen: &Observation<'_>, now_ms: u64) -> bool {
-        if self.unpersisted.map(|(height, _)| height) != seen.unpersisted {
-            self.unpersisted = seen.unpersisted.map(|height| (height, now_ms));
-        }
-        self.unpersisted.is_some_and(|(_, since_ms)| now_ms.abs_diff(since_ms) > DISK_STALL_MS)
+        let [certificates, flushes] = &mut self.disk_delays;
+        let certificate_ms = certificates.observe(seen.unpersisted, now_ms);
+        let flush_ms = flushes.observe(seen.flushing, now_ms);
+        self.can_sign = seen.can_sign && certificate_ms <= DISK_STALL_MS;
+        let stalls_ms = [certificate_ms, if seen.waits_for_flush { flush_ms } else { 0 }];
+        let does_better = |peer: u16| {
+            let report = self.report_of(peer, now_ms).filter(|it| it.can_sign);
+            let mut delays = stalls_ms.iter().zip(report.iter().flat_map(|it| it.disk_delays_ms));
+            delays.any(|(own, theirs)| *own > DISK_STALL_MS && *own / DISK_DELAY_RATIO > theirs)
+        };
+        seen.membership.is_quorum(does_better)
     }
 
-    /// Returns whether the peers could finalise blocks without this member.
-    fn is_replaceable(&self, seen: &Observation<'_>, now_ms: u64) -> bool {
-        seen.membership.is_quorum(|number| self.peer_can_sign(number, now_ms))
+    fn report_of(&self, peer: u16, now_ms: u64) -> Option<&PeerReport> {
+        self.reports.get(&peer).filter(|(at_ms, _)| is_fresh(*at_ms, now_ms)).map(|(_, it)| it)
     }
 
     fn peer_can_sign(&self, peer: u16, now_ms: u64) -> bool {
-        self.signers.get(&peer).is_some_and(|at_ms| is_fresh(*at_ms, now_ms))
+        self.report_of(peer, now_ms).is_some_and(|it| it.can_sign)
     }
 
     /// Returns the time as of which the leader's data is current.
@@ -348,8 +418,10 @@ impl Watchdog {
             (Some(_), Some((_, obstacle))) if obstacle != NotReady::CatchingUp => Err(obstacle),
             _ => Err(NotReady::NoLeader),
         };
-        let (can_sign, is_disk_low) = (self.can_sign, self.is_disk_low);
-        PeerReport { clock: clock.report(), can_sign, is_disk_low, leadership }
+        let Self { can_sign, is_disk_low, builds_snapshot, .. } = *self;
+        let disk_delays_ms = self.disk_delays.map(|it| it.longest.0.max(it.pending_ms(now_ms)));
+        let clock = clock.report();
+        PeerReport { clock, can_sign, is_disk_low, builds_snapshot, disk_delays_ms, leadership }
     }
 
     /// Takes a peer's response to a ping that was sent at the monotonic time `sent_ms`.
@@ -362,14 +434,7 @@ impl Watchdog {
     ) {
         clock.observe_peer(from, sent_ms, report.clock);
         let now_ms = clock.reading().monotonic_ms;
-        match report.can_sign {
-            true => self.signers.insert(from, now_ms),
-            false => self.signers.remove(&from),
-        };
-        match report.is_disk_low {
-            true => self.low_disks.insert(from),
-            false => self.low_disks.remove(&from),
-        };
+        self.reports.insert(from, (now_ms, report));
         if self.leader != Some(from) {
             return;
         }

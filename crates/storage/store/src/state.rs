@@ -288,7 +288,7 @@ pub struct TemporaryStore {
     parent: PathBuf,
     cache_bytes: usize,
     // The store is dropped before its directory.
-    opened: OnceLock<(DiskStore, tempfile::TempDir)>,
+    opened: OnceLock<(DiskStore, Option<tempfile::TempDir>)>,
 }
 
 impl TemporaryStore {
@@ -297,6 +297,14 @@ impl TemporaryStore {
     pub fn storage(parent: &Path, bytes: usize) -> Arc<Storage> {
         let store =
             Self { parent: parent.to_owned(), cache_bytes: bytes / 4, opened: OnceLock::new() };
+        Storage::new(Arc::new(store), Budget::of(bytes - bytes / 4))
+    }
+
+    /// Works like [`Self::storage`] for the empty `store`, which is kept.
+    #[must_use]
+    pub fn storage_in(store: DiskStore, bytes: usize) -> Arc<Storage> {
+        let opened = OnceLock::from((store, None));
+        let store = Self { parent: PathBuf::new(), cache_bytes: 0, opened };
         Storage::new(Arc::new(store), Budget::of(bytes - bytes / 4))
     }
 
@@ -334,7 +342,7 @@ impl StateStore for TemporaryStore {
             let unusable = |error| format!("{}: {error}", self.parent.display());
             let dir = dir.map_err(|error| StoreError::unavailable(unusable(error)))?;
             let (store, _) = DiskStore::open(dir.path(), self.cache_bytes)?;
-            self.opened.get_or_init(|| (store, dir));
+            self.opened.get_or_init(|| (store, Some(dir)));
         }
         self.with(|store| {
             store.write(mark, fill)?;

@@ -157,7 +157,8 @@ impl<H: Host> Manager<H> {
             LeaveStep::Left => {}
             LeaveStep::TransferLeadership => {
                 if self.pause().await {
-                    self.transfer_leadership(&failover::other_executors(membership, me)).await;
+                    self.transfer_leadership(&failover::other_executors(membership, me), "leaving")
+                        .await;
                     if !self.leaving {
                         // Resumes production if the transfer failed.
                         self.host.perform(Effect::Resume);

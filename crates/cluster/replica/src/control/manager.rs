@@ -22,6 +22,7 @@ use kanjo_consensus::raft::{RaftNode, RaftStatus, Role};
 use kanjo_transport::bus::Topic;
 use kanjo_types::codec::{self, DecodeError};
 use kanjo_types::membership::{Notice, NoticeSignature};
+use openraft::AsyncRuntime as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -34,10 +35,10 @@ pub(super) const TICK: Duration = Duration::from_millis(100);
 const TICK_GAP_MIN: Duration = Duration::from_millis(10);
 /// Time after which a committed height that is not final is assumed to have lost votes.
 const STALL_TIMEOUT: Duration = Duration::from_millis(300);
-/// Silence after which a leader counts as unreachable. Heartbeats come every 50 ms, so the leader
-/// hangs or is exiting: the kernel closes the sockets of a process only after it has reclaimed its
-/// gigabytes of memory. The next candidate waits slightly longer, as it does after a disconnect.
-const SILENT_AFTER: Duration = Duration::from_millis(300);
+/// Silence after which a leader counts as unreachable although its connections are up. A pause of
+/// half a second, or a lost packet on a long link, must not depose it. The next candidate waits
+/// slightly longer, as it does after a disconnect.
+const SILENT_AFTER: Duration = Duration::from_millis(900);
 
 /// The least time between two announcements of protocol support that a leader takes from a member.
 /// Each begins an epoch, so a faulty member could otherwise keep governors from removing it.
@@ -58,8 +59,8 @@ pub enum ToManager {
     Notice(Notice),
     /// The membership has changed.
     MembershipChanged,
-    /// Transfer leadership to this voter, if this member leads.
-    TransferLeadership(u16),
+    /// Transfer leadership to this voter, if this member leads. The text is the reason's code.
+    TransferLeadership(u16, &'static str),
     /// Prepare a planned shutdown.
     Leave(Departure, oneshot::Sender<Result<(), LeaveError>>),
 }
@@ -107,6 +108,8 @@ pub struct Manager<H: Host> {
     next_disk_full_transfer: Duration,
     /// The time from which each member may announce its protocol support again.
     next_support: BTreeMap<u16, Duration>,
+    /// Has another reference while certificates are being fetched.
+    fetching: Arc<()>,
     /// Round-robin counter for certificate requests.
     turn: usize,
 }
@@ -129,6 +132,7 @@ impl<H: Host> Manager<H> {
             next_log_scan: now,
             next_disk_full_transfer: now,
             next_support: BTreeMap::new(),
+            fetching: Arc::default(),
             turn: 0,
         }
     }
@@ -165,8 +169,10 @@ impl<H: Host> Manager<H> {
             // A member that catches up passes many epochs between two ticks.
             ToManager::MembershipChanged if self.epoch == self.state().membership().epoch => {}
             ToManager::MembershipChanged => self.tick().await,
-            ToManager::TransferLeadership(_) if self.raft.status().role != Role::Leader => {}
-            ToManager::TransferLeadership(to) => self.hand_over(&BTreeSet::from([to])).await,
+            ToManager::TransferLeadership(..) if self.raft.status().role != Role::Leader => {}
+            ToManager::TransferLeadership(to, reason) => {
+                self.hand_over(&BTreeSet::from([to]), reason).await
+            }
             ToManager::Leave(departure, reply) => {
                 let _ = reply.send(self.leave(departure).await);
             }
@@ -180,7 +186,7 @@ impl<H: Host> Manager<H> {
         self.check_disk(&raft).await;
         self.update_failure_detector(&raft);
         self.fail_over(&raft).await;
-        self.retry_stalled_votes(&raft).await;
+        self.retry_stalled_votes(&raft);
         self.scan_log_for_members(&raft).await;
         self.check_uncommitted(&raft);
         if raft.role == Role::Leader && self.state().is_witness {
@@ -222,13 +228,13 @@ impl<H: Host> Manager<H> {
             let is_replaceable = membership.is_quorum(|peer| watchdog.peer_has_space(peer, now_ms));
             others.retain(|peer| is_replaceable && watchdog.peer_has_space(*peer, now_ms));
         }
-        self.hand_over(&others).await;
+        self.hand_over(&others, "disk_space").await;
     }
 
     /// Drains the pipeline and transfers leadership to one of `voters`.
-    async fn hand_over(&mut self, voters: &BTreeSet<u16>) {
+    async fn hand_over(&mut self, voters: &BTreeSet<u16>, reason: &'static str) {
         if !voters.is_empty() && self.pause().await {
-            self.transfer_leadership(voters).await;
+            self.transfer_leadership(voters, reason).await;
             // Resumes production if the transfer failed; otherwise this node is a follower by now.
             self.host.perform(Effect::Resume);
         }
@@ -256,6 +262,7 @@ impl<H: Host> Manager<H> {
         let may_lead =
             !self.leaving && !self.state().is_sentinel_unreachable() && !self.raft.is_disk_full();
         if let Some(candidate) = candidate {
+            self.state().expect_leader_change("leader_unreachable");
             // `check_raft` handles a stopped Raft.
             let _ =
                 self.raft.release_leader(leader, candidate == self.state().me && may_lead).await;
@@ -273,8 +280,11 @@ impl<H: Host> Manager<H> {
         let reachable = self.host.reachable();
         let has_quorum = failover::is_quorum_reachable(&membership, self.state().me, &reachable);
         // Raft commits nothing while it waits for the sentinel, and a restart would have to wait as
-        // well.
+        // well. A block in the leader's log is committed eventually, however slow the links are.
+        let is_logged =
+            raft.role == Role::Leader && raft.last_log >= self.state().lowest_uncommitted();
         let is_lost = !self.state().signing_blocked()
+            && !is_logged
             && self.state().uncommitted_for().is_some_and(|waits| waits > self.timeouts.commit);
         if is_lost && (has_quorum || raft.role != Role::Leader) && !self.host.is_stopping() {
             self.host.perform(Effect::Rollback("a locally proposed block was not committed"));
@@ -283,7 +293,7 @@ impl<H: Host> Manager<H> {
 
     // ---- Lost votes ----
 
-    async fn retry_stalled_votes(&mut self, raft: &RaftStatus) {
+    fn retry_stalled_votes(&mut self, raft: &RaftStatus) {
         let tip = self.host.next_final();
         if tip != self.tip.0 {
             self.tip = (tip, self.now());
@@ -297,24 +307,24 @@ impl<H: Host> Manager<H> {
         }
         self.next_attempt = self.now() + STALL_TIMEOUT;
         self.state().resend_votes(self.host.bus(), tip);
+        if Arc::strong_count(&self.fetching) > 1 {
+            return;
+        }
         let peers = self.host.reachable();
         self.turn = self.turn.wrapping_add(1);
-        for peer in failover::certificate_sources(raft.leader, &peers, self.turn) {
-            let got = fetch::request(
-                self.host.bus(),
-                peer,
-                tip,
-                fetch::CERTIFICATES_MAX,
-                self.timeouts.request,
-            )
-            .await;
-            if let Some(signed) = got {
-                // More certificates may be available, so allow the next request immediately.
-                self.next_attempt = self.now();
-                self.host.perform(Effect::Fetched(signed));
-                return;
+        let sources = failover::certificate_sources(raft.leader, &peers, self.turn);
+        let (host, fetching, ttl) =
+            (self.host.clone(), self.fetching.clone(), self.timeouts.request);
+        // The response can wait behind other transfers, and a failover must not wait with it.
+        drop(H::Runtime::spawn(async move {
+            let _fetching = fetching;
+            for peer in sources {
+                let got = fetch::request(host.bus(), peer, tip, fetch::CERTIFICATES_MAX, ttl).await;
+                if let Some(signed) = got {
+                    return host.perform(Effect::Fetched(signed));
+                }
             }
-        }
+        }));
     }
 
     /// Looks for uncommitted members in the log when finality is stalled, because the quorum may
@@ -359,7 +369,7 @@ impl<H: Host> Manager<H> {
         tracing::info!(?wanted, ?learners, now = ?raft.voters, "changing the Raft voters");
         if !wanted.contains(&self.state().me) {
             // This node is no longer a voter, so another one must lead the reconfiguration.
-            return self.transfer_leadership(&wanted).await;
+            return self.transfer_leadership(&wanted, "not_a_voter").await;
         }
         if !self.pause().await {
             return;
@@ -375,7 +385,7 @@ impl<H: Host> Manager<H> {
     async fn step_down_as_witness(&mut self, raft: &RaftStatus) {
         let executors = failover::other_executors(&self.state().membership(), self.state().me);
         if failover::any_is_up_to_date(&executors, raft) {
-            self.transfer_leadership(&executors).await;
+            self.transfer_leadership(&executors, "witness").await;
         }
     }
 
@@ -389,17 +399,17 @@ impl<H: Host> Manager<H> {
         let others = failover::other_executors(&self.state().membership(), self.state().me);
         tracing::warn!("transferring leadership: the sentinel is unreachable");
         // A block may have been proposed meanwhile, leaving Raft blocked on its signature.
-        if timeout::<H, _>(self.timeouts.request, self.transfer_leadership(&others)).await.is_none()
-        {
+        let transfer = self.transfer_leadership(&others, "no_sentinel");
+        if timeout::<H, _>(self.timeouts.request, transfer).await.is_none() {
             tracing::warn!("leadership transfer timed out");
         }
     }
 
-    pub(super) async fn transfer_leadership(&self, voters: &BTreeSet<u16>) {
+    pub(super) async fn transfer_leadership(&self, voters: &BTreeSet<u16>, reason: &'static str) {
         let best = failover::transfer_target(voters, &self.host.reachable(), &self.raft.status());
-        if let Some(best) = best
-            && let Err(error) = self.raft.transfer_leader(best).await
-        {
+        let Some(best) = best else { return };
+        self.state().expect_leader_change(reason);
+        if let Err(error) = self.raft.transfer_leader(best).await {
             tracing::warn!(%error, to = best, "leadership transfer failed");
         }
     }

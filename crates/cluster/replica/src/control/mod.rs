@@ -30,6 +30,7 @@ pub use lifecycle::LeaveError;
 pub use state::{ControlState, SentinelState};
 
 use crate::clock::LedgerClock;
+use kanjo_cache::Storage;
 use kanjo_proof::light_client::SignedHeader;
 use kanjo_transport::bus::Bus;
 use kanjo_types::membership::{Membership, Notice, NoticeSignature};
@@ -51,7 +52,8 @@ pub struct Timeouts {
     pub survey: Duration,
     /// Maximum duration of a pause in block production.
     pub pause: Duration,
-    /// Time after which an uncommitted local block is lost, provided that a quorum is reachable.
+    /// Time after which an uncommitted local block is lost, provided that a quorum is reachable and
+    /// this member does not lead with the block in its log.
     pub commit: Duration,
     /// Time after which an unreachable voter is ejected, provided that this shrinks the quorum.
     pub eject_after: Duration,
@@ -124,8 +126,8 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the height and the time, in milliseconds, of the newest block that readers see.
     fn tip(&self) -> (u64, u64);
 
-    /// Returns whether execution waits for a flush that is being written.
-    fn waits_for_flush(&self) -> bool;
+    /// Returns the storage of the ledger's state.
+    fn storage(&self) -> &Storage;
 
     /// Runs `work` on the ledger clock, advanced to the present.
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T;

@@ -29,6 +29,9 @@ const BATCH_MAX: usize = 64;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Idle time after which the sentinel is probed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a vote checks whether its block has become durable. Once that has taken a
+/// while, the disk is full or hangs, and the interval is a tenth of the wait, up to the second.
+const DURABILITY_POLL: [Duration; 2] = [Duration::from_micros(200), Duration::from_millis(20)];
 /// The delays before retrying a proposal.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), RETRY_DELAY);
 
@@ -117,6 +120,8 @@ pub enum Step {
 pub struct Signing {
     sentinel: Box<dyn Signer>,
     votes: Vec<VoteRequest>,
+    /// The interval after which to check again, while the next vote waits for the log.
+    durability_poll: Duration,
     /// The newest epoch that the sentinel has yet to learn of, and who waits for that.
     entered: Option<(u64, Vec<oneshot::Sender<()>>)>,
 }
@@ -125,7 +130,7 @@ impl Signing {
     /// Creates an idle signer.
     #[must_use]
     pub fn new(sentinel: Box<dyn Signer>) -> Self {
-        Self { sentinel, votes: Vec::new(), entered: None }
+        Self { sentinel, votes: Vec::new(), durability_poll: Duration::ZERO, entered: None }
     }
 
     /// See [`Signer::has_forgotten_votes`].
@@ -141,14 +146,19 @@ impl Signing {
     /// Returns how long the driver may wait for a request before the next step.
     #[must_use]
     pub fn patience(&self) -> Duration {
-        if self.is_idle() { PROBE_INTERVAL } else { Duration::ZERO }
+        if self.is_idle() { PROBE_INTERVAL } else { self.durability_poll }
     }
 
     /// Takes a bounded number of `requests`, and works off one batch. Blocks on the sentinel.
+    ///
+    /// A vote waits until its height is below `logged_to`, the end of the durable log. Followers
+    /// can commit a block that their leader has not stored. If it voted for that, it could not tell
+    /// after a power failure whether it has lost its log.
     pub fn step<R: AsyncRuntime>(
         &mut self,
         state: &ControlState<R>,
         requests: impl Iterator<Item = ToSign>,
+        logged_to: u64,
     ) -> Step {
         let mut needs_probe = self.is_idle();
         for request in requests.take(BATCH_MAX) {
@@ -177,7 +187,17 @@ impl Signing {
         if needs_probe {
             self.probe(state);
         }
-        let step = if self.votes.is_empty() { self.enter_epoch(state) } else { self.vote(state) };
+        let durable = self.votes.iter().take_while(|vote| vote.height < logged_to).count();
+        let (poll, [poll_min, poll_max]) =
+            (std::mem::take(&mut self.durability_poll), DURABILITY_POLL);
+        let step = match durable {
+            0 if self.votes.is_empty() => self.enter_epoch(state),
+            0 => {
+                self.durability_poll = (poll + poll / 10).clamp(poll_min, poll_max);
+                Step::Continue
+            }
+            count => self.vote(state, count.min(BATCH_MAX)),
+        };
         *state.signing_seen_at.lock() = state.uptime();
         step
     }
@@ -225,9 +245,9 @@ impl Signing {
         Step::Continue
     }
 
-    /// Signs a batch of the pending votes.
-    fn vote<R: AsyncRuntime>(&mut self, state: &ControlState<R>) -> Step {
-        let batch: Vec<VoteRequest> = self.votes.iter().take(BATCH_MAX).copied().collect();
+    /// Signs the first `count` of the pending votes.
+    fn vote<R: AsyncRuntime>(&mut self, state: &ControlState<R>, count: usize) -> Step {
+        let batch: Vec<VoteRequest> = self.votes.iter().take(count).copied().collect();
         let mut signed = Vec::new();
         match self.vote_once(state, &batch) {
             Ok(votes) => signed = votes,

@@ -22,6 +22,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 const VOTES_KEPT: usize = 64;
 /// Silence after which a leader is no longer reported as the leader; many times Raft's own timeout.
 const LEADER_SILENT_MAX: Duration = Duration::from_secs(2);
+/// Time after which an expected change of leader has evidently not happened.
+const LEADER_CHANGE_WITHIN: Duration = Duration::from_secs(10);
 
 /// The last observed state of the sentinel.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,6 +80,8 @@ pub struct ControlState<R: AsyncRuntime> {
     proven_epoch: AtomicU64,
     /// The time of the last Raft message from each member.
     last_raft_message: Mutex<BTreeMap<u16, Duration>>,
+    /// The reason for which the leader is expected to change, and since when.
+    leader_change: Mutex<Option<(&'static str, Duration)>>,
     votes: Mutex<VecDeque<SignedVote>>,
     manager: mpsc::UnboundedSender<ToManager>,
 }
@@ -112,6 +116,7 @@ impl<R: AsyncRuntime> ControlState<R> {
             effective: RwLock::default(),
             proven_epoch: AtomicU64::new(0),
             last_raft_message: Mutex::default(),
+            leader_change: Mutex::default(),
             votes: Mutex::default(),
             manager,
         }
@@ -205,7 +210,20 @@ impl<R: AsyncRuntime> ControlState<R> {
     pub fn record_request(&self, member: u16, topic: Topic) {
         if matches!(topic, Topic::Append | Topic::Elect) {
             self.last_raft_message.lock().insert(member, self.uptime());
+        } else if topic == Topic::Transfer {
+            self.expect_leader_change("handed_over");
         }
+    }
+
+    /// Notes why the leader is about to change, for the log and the metrics.
+    pub(super) fn expect_leader_change(&self, reason: &'static str) {
+        *self.leader_change.lock() = Some((reason, self.uptime()));
+    }
+
+    /// Returns the reason for an election that has just begun, if this member knows it.
+    pub fn take_leader_change(&self) -> Option<&'static str> {
+        let (reason, at) = self.leader_change.lock().take()?;
+        (self.since(at) < LEADER_CHANGE_WITHIN).then_some(reason)
     }
 
     fn silence(&self, member: u16) -> Option<Duration> {
@@ -245,6 +263,10 @@ impl<R: AsyncRuntime> ControlState<R> {
         if lowest_uncommitted.map(|(height, _)| height) != lowest {
             *lowest_uncommitted = lowest.map(|height| (height, self.uptime()));
         }
+    }
+
+    pub(super) fn lowest_uncommitted(&self) -> Option<u64> {
+        self.lowest_uncommitted.lock().map(|(height, _)| height)
     }
 
     /// Returns how long the lowest uncommitted local block has been waiting.

@@ -75,6 +75,7 @@ impl<H: Host> WatchdogTask<H> {
         let (raft, membership) = (self.raft.status(), state.membership());
         self.examine_log(&raft);
         let (tip, last_block_ms) = host.tip();
+        let storage = host.storage();
         let signing_seen_at = *state.signing_seen_at.lock();
         let seen = Observation {
             me: state.me,
@@ -84,6 +85,9 @@ impl<H: Host> WatchdogTask<H> {
             membership: &membership,
             next_final: tip + 1,
             unpersisted: self.unpersisted(tip),
+            flushing: storage.is_flushing().then(|| storage.store().height().unwrap_or(0)),
+            waits_for_flush: storage.is_saturated(),
+            is_transferring: host.bus().is_transferring_entries(),
             last_block_ms,
             has_uncommitted: state.uncommitted_for().is_some(),
             can_sign: membership.allows(&host.binary_hash())
@@ -96,6 +100,7 @@ impl<H: Host> WatchdogTask<H> {
             decision.step_down.filter(|_| *state.resigned_term.borrow() < raft.term)
         {
             tracing::warn!(term = raft.term, "stepping down as leader: {reason}");
+            state.expect_leader_change(reason.code());
             state.resigned_term.send_replace(raft.term);
             let (node, term) = (self.raft.clone(), raft.term);
             // Raft may be blocked on the sentinel or the disk. If it has stopped, the manager
@@ -113,9 +118,7 @@ impl<H: Host> WatchdogTask<H> {
             self.raft.is_disk_full() || state.certificates_blocked.load(Ordering::Acquire);
         let height = state.persisted_to.load(Ordering::Acquire);
         // The genesis is the tip even before it has a certificate.
-        let awaits_certificate = height <= tip && tip > 0 && !is_full;
-        // A sequencer that waits makes no block that could stall, and cannot hand over either.
-        (awaits_certificate || self.host.waits_for_flush()).then_some(height)
+        (height <= tip && tip > 0 && !is_full).then_some(height)
     }
 
     fn examine_log(&self, raft: &RaftStatus) {

@@ -53,16 +53,27 @@ pub fn settle(
     tip: Option<&Tip>,
 ) -> Result<(), StoreError> {
     trees.update(&ledger.state_mut().take_leaves());
-    let mut written = Ok(());
-    if ledger.backing().needs_flush() {
-        let mut flush = Flush::new(ledger.backing(), tip.map(mark_of));
-        ledger.state_mut().freeze(&mut flush);
-        trees.freeze(&mut flush);
-        history.into_iter().for_each(|history| history.freeze(&mut flush));
-        tip.inspect(|tip| flush.put(Kind::Tip, tip));
-        written = flush.write();
-    }
+    let is_due = ledger.backing().needs_flush();
+    let written = if is_due { write(ledger, trees, history, tip) } else { Ok(()) };
     ledger.state_mut().trim();
     trees.trim();
     written
+}
+
+/// Flushes a state whose trees are up to date; see [`settle`].
+///
+/// # Errors
+/// Returns the store's error.
+pub fn write(
+    ledger: &mut Ledger,
+    trees: &mut StateTree,
+    history: Option<&mut HistoryTree>,
+    tip: Option<&Tip>,
+) -> Result<(), StoreError> {
+    let mut flush = Flush::new(ledger.backing(), tip.map(mark_of));
+    ledger.state_mut().freeze(&mut flush);
+    trees.freeze(&mut flush);
+    history.into_iter().for_each(|history| history.freeze(&mut flush));
+    tip.inspect(|tip| flush.put(Kind::Tip, tip));
+    flush.write()
 }

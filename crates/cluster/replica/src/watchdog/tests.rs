@@ -15,6 +15,10 @@ struct Member {
     acknowledged_ms: u64,
     next_final: u64,
     unpersisted: Option<u64>,
+    /// The flush that execution waits for.
+    flushing: Option<u64>,
+    is_transferring: bool,
+    peer_delays_ms: [u64; 2],
     /// The peers that are running.
     up: Vec<u16>,
     /// The peers' clock error, signing ability and leadership; `None` while they are silent.
@@ -43,6 +47,9 @@ impl Member {
             acknowledged_ms: 0,
             next_final: 10,
             unpersisted: None,
+            flushing: None,
+            is_transferring: false,
+            peer_delays_ms: [0; 2],
             up: vec![1],
             peers: Some((0, true, Ok(10))),
         }
@@ -58,7 +65,14 @@ impl Member {
                 let time_ms = BOOT + self.now_ms + error_ms;
                 let clock =
                     ClockReport { ledger_ms: time_ms, wall_ms: time_ms, is_confirmed: false };
-                let report = PeerReport { clock, can_sign, is_disk_low: false, leadership };
+                let report = PeerReport {
+                    clock,
+                    can_sign,
+                    is_disk_low: false,
+                    builds_snapshot: false,
+                    disk_delays_ms: self.peer_delays_ms,
+                    leadership,
+                };
                 for peer in &self.up {
                     self.watchdog.receive(&mut self.clock, *peer, self.now_ms, report);
                 }
@@ -72,6 +86,9 @@ impl Member {
                 membership: &self.membership,
                 next_final: self.next_final,
                 unpersisted: self.unpersisted,
+                flushing: self.flushing,
+                waits_for_flush: self.flushing.is_some(),
+                is_transferring: self.is_transferring,
                 last_block_ms: 0,
                 has_uncommitted: false,
                 can_sign: true,
@@ -169,6 +186,28 @@ fn a_leader_whose_disk_stalls_steps_down_if_the_others_can_go_on() {
         member.unpersisted = Some(height);
         assert_eq!(member.run(DISK_STALL_MS), CARRY_ON, "the disk is only slow");
     }
+}
+
+#[test]
+fn a_leader_waits_for_its_flush_unless_the_others_flush_much_faster() {
+    let mut member = Member::new(Role::Leader);
+    (member.up, member.peer_delays_ms, member.flushing) = (vec![1, 2], [0, 4_000], Some(1));
+    assert_eq!(member.run(12_000), CARRY_ON);
+    assert!(member.watchdog.report(&member.clock, 0).can_sign, "backpressure is not failure");
+    assert_eq!(member.run(200).step_down, Some(StepDown::DiskStalled));
+    member.flushing = Some(2);
+    assert_eq!(member.run(100), CARRY_ON);
+    assert_eq!(member.watchdog.report(&member.clock, 0).disk_delays_ms, [0, 12_200]);
+}
+
+#[test]
+fn a_leader_stays_ready_while_a_large_block_crosses_a_slow_link() {
+    let mut member = Member::new(Role::Leader);
+    member.run(1_000);
+    (member.raft.last_log, member.is_transferring) = (Some(10), true);
+    assert_eq!((member.run(60_000), member.not_ready()), (CARRY_ON, None));
+    member.raft.committed = Some(10);
+    assert_eq!((member.run(6_000), member.not_ready()), (CARRY_ON, Some(NotReady::Stalled)));
 }
 
 #[test]

@@ -6,6 +6,7 @@
 use super::{register_counter, register_gauge, seconds};
 use kanjo_api::cluster::{ClusterStatus, NodeView, RaftRole};
 use kanjo_types::membership::MemberStatus;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
@@ -17,6 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub struct EventCounters {
     pub elections: AtomicU64,
     pub leader_changes: AtomicU64,
+    pub leader_change_reasons: Family<[(&'static str, &'static str); 1], Counter>,
     pub peer_disconnects: AtomicU64,
     pub catch_ups: AtomicU64,
 }
@@ -39,6 +41,8 @@ pub(super) fn register(registry: &mut Registry, member: &MemberGauges, events: &
     ] {
         register_counter(registry, name, help, count.load(Ordering::Relaxed));
     }
+    let (help, reasons) = ("Leaders observed, by the reason", &events.leader_change_reasons);
+    registry.register("leader_change_reasons", help, reasons.clone());
     let status = &member.status;
     let (heights, sentinel) = (&status.heights, &status.sentinel);
     let target = heights.committed.max(heights.peer_final).unwrap_or(0);

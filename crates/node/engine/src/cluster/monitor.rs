@@ -138,9 +138,11 @@ impl Monitor {
         let (started_at, mut detector) = (Instant::now(), ChangeDetector::default());
         // The term that a restarted member reads from its disk is no election.
         detector.last.term = self.cluster.raft().map_or(0, |raft| raft.status().term);
+        let mut reason = Some("start");
         loop {
             if let Some(sample) = self.sample(age_ms(started_at)) {
-                detector.observe(&sample).into_iter().for_each(|it| self.report(it, &sample));
+                let events = detector.observe(&sample);
+                events.into_iter().for_each(|it| self.report(it, &sample, &mut reason));
             }
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
@@ -168,7 +170,8 @@ impl Monitor {
         Some(sample)
     }
 
-    fn report(&self, event: Event, sample: &Sample) {
+    /// `reason` is that of the first election since the last leader was elected, if it is known.
+    fn report(&self, event: Event, sample: &Sample, reason: &mut Option<&'static str>) {
         let &Sample { term, height, target, .. } = sample;
         let name = |member: u16| name_of(&self.cluster.membership(), member);
         let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
@@ -176,11 +179,14 @@ impl Monitor {
         match event {
             Event::Election => {
                 count(&counters.elections);
+                *reason = reason.or(self.cluster.take_leader_change());
                 info!(event = "election", term, "a new Raft term has begun");
             }
             Event::LeaderElected(member) => {
                 count(&counters.leader_changes);
-                info!(event = "leader_elected", leader = name(member), term, "new leader");
+                let reason = reason.take().unwrap_or("election_timeout");
+                counters.leader_change_reasons.get_or_create(&[("reason", reason)]).inc();
+                info!(event = "leader_elected", leader = name(member), term, reason, "new leader");
             }
             Event::LeaderLost(member) => {
                 warn!(event = "leader_lost", leader = name(member), "lost the leader");

@@ -19,6 +19,8 @@ pub struct SigningThread {
     pub requests: Receiver<ToSign>,
     pub finality: Sender<Event>,
     pub signer: Box<dyn Signer>,
+    /// The Raft log, as far as it is durable.
+    pub log: kanjo_store::log::LogReader,
 }
 
 impl SigningThread {
@@ -32,7 +34,7 @@ impl SigningThread {
                 first => first.ok(),
             };
             let requests = first.into_iter().chain(self.requests.try_iter());
-            match signing.step(&self.cluster.control, requests) {
+            match signing.step(&self.cluster.control, requests, self.log.next_height()) {
                 Step::Continue => {}
                 Step::Signed(votes) => {
                     self.cluster.publish_votes(&*self.cluster.bus, &votes);

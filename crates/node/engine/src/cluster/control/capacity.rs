@@ -1,8 +1,9 @@
-//! The capacity task: publishes this node's telemetry, and optionally transfers leadership to a
-//! voter that has had more than twice its capacity for a while.
+//! The capacity task: publishes this node's telemetry, and transfers leadership to the coordinator
+//! if this node has been ineligible for a while. Optionally, it also transfers it to a voter that
+//! has had more than twice its capacity.
 
 use crate::cluster::ClusterState;
-use crate::cluster::control::roles::Assignment;
+use crate::cluster::control::roles::assign;
 use crate::cluster::control::telemetry::{self, LocalResources};
 use kanjo_api::cluster::NodeRole;
 use kanjo_node_data::persist::store::BlockStore;
@@ -13,15 +14,20 @@ use std::time::{Duration, Instant};
 /// Time for which another node must have been the better leader before leadership is transferred.
 const PREFERRED_FOR: Duration = Duration::from_secs(10);
 
-/// Returns the node that should lead instead of `me`, judging by capacity alone, or `None` if a
-/// transfer is not worthwhile.
-fn stronger_node(me: u16, cluster: &ClusterState) -> Option<u16> {
-    let roles = cluster.telemetry.roles(cluster);
-    let is_first = |one: &&Assignment| one.role == NodeRole::Coordination;
-    let first = roles.iter().find(is_first).map(|one| one.node).filter(|node| *node != me)?;
-    let reports = cluster.telemetry.fresh();
+/// Returns the node that should lead instead of this one, and the code of the reason.
+fn successor(cluster: &ClusterState, prefer_capacity: bool) -> Option<(u16, &'static str)> {
+    let (membership, reports) = (cluster.membership(), cluster.telemetry.fresh());
+    let coordinator = |leader| {
+        let roles = assign(&membership, &reports, leader);
+        roles.iter().find(|one| one.role == NodeRole::Coordination).map(|one| one.node)
+    };
     let capacity = |node: u16| reports.get(&node).map(|one| one.verifications_per_s);
-    (capacity(first)? > capacity(me)?.saturating_mul(2)).then_some(first)
+    let (own, chosen) = (capacity(cluster.me)?, coordinator(Some(cluster.me))?);
+    if chosen != cluster.me {
+        return Some((chosen, "not_eligible"));
+    }
+    let best = coordinator(None).filter(|_| prefer_capacity)?;
+    (capacity(best)? > own.saturating_mul(2)).then_some((best, "capacity"))
 }
 
 /// Runs until the runtime shuts down.
@@ -31,22 +37,22 @@ pub async fn run(
     resources: LocalResources,
     prefer_capacity: bool,
 ) {
-    // A node that would be a better leader, and since when.
-    let mut preferred = None::<(u16, Instant)>;
+    // Since when another node has been the better leader.
+    let mut since = None;
     loop {
         let (own, store, resources) = (cluster.clone(), store.clone(), resources.clone());
         // Blocking work: it reads certificates and, the first time, benchmarks the CPU.
         let work = move || own.telemetry.publish_report(&resources, &store, &own);
         let is_published = tokio::task::spawn_blocking(work).await.is_ok();
-        if is_published && prefer_capacity && cluster.live_leader() == Some(cluster.me) {
-            preferred = match (stronger_node(cluster.me, &cluster), preferred) {
-                (Some(now), Some((before, since))) if now == before => Some((before, since)),
-                (now, _) => now.map(|now| (now, Instant::now())),
-            };
-        }
-        if let Some((node, _)) = preferred.take_if(|(_, since)| since.elapsed() >= PREFERRED_FOR) {
-            tracing::info!(node, "transferring leadership to the node with the highest capacity");
-            cluster.tell_manager(ToManager::TransferLeadership(node));
+        let leads = is_published && cluster.live_leader() == Some(cluster.me);
+        match successor(&cluster, prefer_capacity).filter(|_| leads) {
+            None => since = None,
+            Some(_) if since.get_or_insert_with(Instant::now).elapsed() < PREFERRED_FOR => {}
+            Some((node, reason)) => {
+                since = None;
+                tracing::warn!(node, reason, "transferring leadership to the coordinator");
+                cluster.tell_manager(ToManager::TransferLeadership(node, reason));
+            }
         }
         tokio::time::sleep(telemetry::INTERVAL).await;
     }

@@ -89,8 +89,8 @@ impl Host for NodeHost {
         (tip.height, tip.time_ms)
     }
 
-    fn waits_for_flush(&self) -> bool {
-        self.store.storage.is_saturated()
+    fn storage(&self) -> &kanjo_cache::Storage {
+        &self.store.storage
     }
 
     fn with_clock<T>(&self, work: impl FnOnce(&mut LedgerClock) -> T) -> T {

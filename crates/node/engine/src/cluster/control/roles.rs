@@ -10,6 +10,10 @@
 //! voting reliability is the median of all nodes' reports, and it is suspected only if a majority
 //! says so.
 //!
+//! The leader is the coordinator for as long as it is eligible, and otherwise
+//! [hands over](super::capacity) to the node that is. The messaging and backup roles select the
+//! node that does that work. The client, worker and persistence roles only describe a node.
+//!
 //! # Invariants
 //! - The same membership and reports give the same roles: no clock, randomness or arrival order is
 //!   involved.
@@ -26,6 +30,13 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const LAG_MAX: u64 = 64;
 /// Minimum share of timely votes, in thousandths, at which a node counts as reliable.
 const IN_TIME_MIN: u16 = 500;
+/// The same for a leader to keep its role. It has more work than the others, so its votes are late
+/// more often, and its successor's would be too.
+const LEADER_IN_TIME_MIN: u16 = 50;
+/// A node may not coordinate if the typical other one has this many times its capacity.
+const CAPACITY_RATIO_MAX: u64 = 4;
+/// Nor if its typical round trip takes twice that of the others, and this much more, in µs.
+const ROUND_TRIP_MARGIN_US: u64 = 50_000;
 /// Minimum free disk space, in bytes, for the persistence role.
 const DISK_MIN: u64 = 1 << 30;
 /// Maximum number of other members in a report.
@@ -40,7 +51,7 @@ pub(crate) struct TelemetryReport {
     pub disk_free: u64,
     /// Newest final height.
     pub height: u64,
-    /// Round-trip times in microseconds, by member number.
+    /// The least round-trip time of each connection in microseconds, by member number.
     pub round_trips: Vec<(u16, u64)>,
     /// The share of recent heights for which each voter voted in time, in thousandths, by member
     /// number.
@@ -120,7 +131,7 @@ impl Candidate<'_> {
 }
 
 /// Returns the median; for an even count, the lower of the two middle values.
-fn median(mut values: Vec<u16>) -> Option<u16> {
+fn median<T: Ord + Copy>(mut values: Vec<T>) -> Option<T> {
     values.sort_unstable();
     values.get(values.len().saturating_sub(1) / 2).copied()
 }
@@ -165,6 +176,7 @@ fn candidates<'a>(
 pub(crate) fn assign(
     membership: &Membership,
     telemetry: &BTreeMap<u16, TelemetryReport>,
+    leader: Option<u16>,
 ) -> Vec<Assignment> {
     let live = candidates(membership, telemetry);
     let mut all = Vec::new();
@@ -181,7 +193,7 @@ pub(crate) fn assign(
                 one.executes().then(|| format!("executor, {capacity} signature checks/s"))
             }),
             NodeRole::Persistence => persistence(&eligible),
-            NodeRole::Coordination => coordination(&eligible).into_iter().collect(),
+            NodeRole::Coordination => coordination(&eligible, leader).into_iter().collect(),
             NodeRole::Messaging => messaging(&eligible).into_iter().collect(),
             NodeRole::Backup => backup(&eligible, &all).into_iter().collect(),
         };
@@ -243,13 +255,32 @@ fn best_by<'a, 'b>(
     best
 }
 
-/// Picks the best leader: the up-to-date, reliable, voting executor with the highest capacity.
-fn coordination(eligible: &[&Candidate<'_>]) -> Option<Assignment> {
-    let fit: Vec<&Candidate<'_>> = eligible
+/// Returns whether a node's capacity and distance are close to the median of the `others`.
+fn is_comparable(node: &Candidate<'_>, others: &[&Candidate<'_>]) -> bool {
+    let others = others.iter().filter(|it| it.number != node.number).map(|it| it.telemetry);
+    let distance = |it: &TelemetryReport| median(it.round_trips.iter().map(|it| it.1).collect());
+    let capacity = median(others.clone().map(|it| it.verifications_per_s).collect());
+    let distance_max = median(others.filter_map(distance).collect())
+        .map(|typical| typical.saturating_mul(2).saturating_add(ROUND_TRIP_MARGIN_US));
+    capacity.unwrap_or(0) / CAPACITY_RATIO_MAX <= node.telemetry.verifications_per_s
+        && distance(node.telemetry).zip(distance_max).is_none_or(|(own, max)| own <= max)
+}
+
+/// Picks the `leader` if it is eligible, and otherwise the best leader: the up-to-date, reliable,
+/// voting executor with the highest capacity that is neither far weaker nor far more distant than
+/// the others.
+fn coordination(eligible: &[&Candidate<'_>], leader: Option<u16>) -> Option<Assignment> {
+    let voters: Vec<&Candidate<'_>> = eligible
         .iter()
         .copied()
         .filter(|one| one.executes() && one.member.votes() && one.is_current())
         .collect();
+    let fit: Vec<_> = voters.iter().copied().filter(|one| is_comparable(one, &voters)).collect();
+    let is_able = |one: &&&Candidate<'_>| one.in_time >= LEADER_IN_TIME_MIN;
+    if let Some(one) = fit.iter().filter(is_able).find(|one| Some(one.number) == leader) {
+        let why = format!("leads, and is eligible; timely votes: {} of 1000", one.in_time);
+        return Some(Assignment { role: NodeRole::Coordination, node: one.number, why });
+    }
     let reliable: Vec<&Candidate<'_>> =
         fit.iter().copied().filter(|one| one.in_time >= IN_TIME_MIN).collect();
     let (among, note) =

@@ -27,6 +27,8 @@ const STALE: Duration = Duration::from_secs(4);
 const BENCHMARK_TIME: Duration = Duration::from_millis(30);
 /// Number of recent heights over which voting reliability is measured.
 const WINDOW: usize = 128;
+/// Number of heights below which it is not reported.
+const WINDOW_MIN: usize = 16;
 /// Number of newest heights to skip, because their votes may still arrive.
 const RECENT_SKIPPED: u64 = 2;
 /// First byte of a message. Increment it whenever [`TelemetryReport`] changes.
@@ -48,6 +50,9 @@ pub struct LocalResources {
 pub struct Telemetry {
     by_node: Mutex<BTreeMap<u16, (Instant, TelemetryReport)>>,
     vote_history: Mutex<VoteHistory>,
+    /// The least round trip to each connected peer, in microseconds. A leader's present ones
+    /// include the queues of its own transfers.
+    round_trips: Mutex<BTreeMap<u16, u64>>,
     /// This node's part in consuming the transaction queue.
     pub queue: Mutex<QueueState>,
 }
@@ -55,6 +60,8 @@ pub struct Telemetry {
 /// The voters in this node's certificates of recent heights, that is, those that voted in time.
 #[derive(Default)]
 struct VoteHistory {
+    /// The leader under which they were certified. Older ones say nothing about that leader.
+    leader: Option<u16>,
     next: u64,
     heights: VecDeque<BTreeSet<u16>>,
 }
@@ -88,7 +95,7 @@ impl Telemetry {
 
     /// Returns the current role assignments.
     pub(crate) fn roles(&self, cluster: &ClusterState) -> Vec<Assignment> {
-        assign(&cluster.membership(), &self.fresh())
+        assign(&cluster.membership(), &self.fresh(), cluster.live_leader())
     }
 
     /// Takes this node's measurements, stores them and broadcasts them.
@@ -98,14 +105,17 @@ impl Telemetry {
         store: &BlockStore,
         cluster: &ClusterState,
     ) {
-        self.update_vote_history(store);
+        self.update_vote_history(store, cluster.live_leader());
         let membership = cluster.membership();
         let peer_status =
             cluster.transport().map(|peer_status| peer_status.peers()).unwrap_or_default();
+        let mut least = self.round_trips.lock();
         let round_trips = peer_status.iter().filter_map(|link| {
-            let is_up = link.connected.iter().all(|up| *up);
-            link.round_trip_us.filter(|_| is_up).map(|micros| (link.peer.number, micros))
+            let (peer, is_up) = (link.peer.number, link.connected.iter().all(|up| *up));
+            let micros = link.round_trip_us.filter(|_| is_up)?;
+            Some((peer, least.get(&peer).map_or(micros, |least| micros.min(*least))))
         });
+        *least = round_trips.take(OTHERS_MAX).collect();
         let voters: Vec<u16> = membership.voters().map(|(number, _)| number).collect();
         let suspected: BTreeSet<u16> =
             cluster.suspicions().into_iter().map(|(member, _, _)| member).collect();
@@ -113,7 +123,7 @@ impl Telemetry {
             verifications_per_s: verifications_per_s(resources.verify_threads),
             disk_free: kanjo_node_data::persist::data::disk_free(&resources.data).unwrap_or(0),
             height: store.tip().height,
-            round_trips: round_trips.take(OTHERS_MAX).collect(),
+            round_trips: Vec::from_iter(least.clone()),
             in_time: self.in_time(&voters),
             suspected: suspected.into_iter().collect(),
             accepts: cluster.role_mask(),
@@ -126,9 +136,13 @@ impl Telemetry {
     }
 
     /// Records the voters of the certificates added since the last call.
-    fn update_vote_history(&self, store: &BlockStore) {
+    fn update_vote_history(&self, store: &BlockStore, leader: Option<u16>) {
         let mut vote_history = self.vote_history.lock();
         let end = (store.tip().height + 1).saturating_sub(RECENT_SKIPPED);
+        if leader.is_some() && vote_history.leader != leader {
+            *vote_history =
+                VoteHistory { leader, next: end + RECENT_SKIPPED, ..VoteHistory::default() };
+        }
         let start = vote_history.next.max(end.saturating_sub(WINDOW as u64));
         for height in start..end {
             let Ok(signed) = store.log.logs_only().signed_header(height) else { break };
@@ -143,7 +157,7 @@ impl Telemetry {
     fn in_time(&self, voters: &[u16]) -> Vec<(u16, u16)> {
         let vote_history = self.vote_history.lock();
         let count = vote_history.heights.len();
-        if count == 0 {
+        if count < WINDOW_MIN {
             return Vec::new();
         }
         let share = |voter: u16| {
@@ -172,13 +186,14 @@ fn benchmark() -> u64 {
     let Ok(key) = SecretKey::from_seed(KeyKind::Ed25519, [7; 32]) else { return 0 };
     let digest = Hash([9; 32]);
     let (public, signature) = (key.public(), key.sign(&digest));
-    let (start, mut done) = (Instant::now(), 0u64);
+    // The fastest one counts, because other processes may interrupt the rest.
+    let (start, mut fastest) = (Instant::now(), BENCHMARK_TIME);
     while start.elapsed() < BENCHMARK_TIME {
+        let began = Instant::now();
         if !verify(&public, &digest, &signature) {
             return 0;
         }
-        done += 1;
+        fastest = fastest.min(began.elapsed());
     }
-    let micros = u64::try_from(start.elapsed().as_micros()).unwrap_or(u64::MAX).max(1);
-    done.saturating_mul(1_000_000) / micros
+    u64::try_from(1_000_000_000 / fastest.as_nanos().max(1)).unwrap_or(u64::MAX)
 }

@@ -4,6 +4,10 @@ use super::*;
 use crate::cluster::testing::{member, membership};
 use kanjo_types::membership::{MemberKind, MemberStatus};
 
+fn assign(membership: &Membership, reports: &BTreeMap<u16, TelemetryReport>) -> Vec<Assignment> {
+    super::assign(membership, reports, None)
+}
+
 fn three_and_a_witness() -> Membership {
     use MemberKind::{Executor, Witness};
     let members = [("a", Executor), ("b", Executor), ("c", Executor), ("w", Witness)];
@@ -148,4 +152,28 @@ fn persistence_goes_to_the_node_with_most_space_when_all_disks_are_full() {
     let (membership, mut reports) = (three_and_a_witness(), all());
     reports.values_mut().for_each(|one| one.disk_free >>= 10);
     assert_eq!(nodes_with(&assign(&membership, &reports), NodeRole::Persistence), [2]);
+}
+
+#[test]
+fn the_leader_coordinates_until_it_is_ineligible_for_any_reason() {
+    let coordinator = |change: fn(u16, &mut TelemetryReport)| {
+        let mut reports = all();
+        reports.iter_mut().for_each(|(node, report)| change(*node, report));
+        nodes_with(
+            &super::assign(&three_and_a_witness(), &reports, Some(0)),
+            NodeRole::Coordination,
+        )
+    };
+    assert_eq!(coordinator(|_, _| {}), [0], "another node is stronger");
+    assert_eq!(coordinator(|_, it| it.in_time = vec![(0, 300)]), [0], "its votes are often late");
+    assert_eq!(coordinator(|_, it| it.round_trips = vec![(9, 200_000)]), [0], "all are far apart");
+    let reasons: [fn(u16, &mut TelemetryReport); 6] = [
+        |node, it| it.accepts = (node == 0).then_some(bit(NodeRole::Backup)),
+        |node, it| it.verifications_per_s /= if node == 0 { 3 } else { 1 },
+        |node, it| it.round_trips = vec![(9, if node == 0 { 100_000 } else { 1_000 })],
+        |node, it| it.height += if node == 0 { 0 } else { 100 },
+        |_, it| it.in_time = vec![(0, 10)],
+        |_, it| it.suspected = vec![0],
+    ];
+    assert_eq!(reasons.map(coordinator), [[1]; 6]);
 }
