@@ -308,6 +308,7 @@ export const RefusalMessages = {
   invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.",
   hidden_balance: "A contract read another customer's balance or allowance, or made a payment that depends on one and did not complete. Without the scope read-all, such a call has no outcome.",
   invalid_trial_balance: "A close needs the lines of its trial balance and their digest: in order, none twice or zero, and with equal debits and credits.",
+  too_few_voters: "After this change, too few voters would be up with an allowed binary, and nothing could become final again. The field names the others. Bring them up, or allow their binary, first.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -405,7 +406,8 @@ export type Condition =
   | { if: "relation_is"; relation: RelationId; hash: Hash }
   | { if: "fee_at_most"; wallet: WalletId; token: TokenId; amount: Amount; max_fee: Amount }
   | { if: "user_is"; user: UserId; version: number }
-  | { if: "unchanged"; table: Table; from: RowKey; to: RowKey; height: number };
+  | { if: "unchanged"; table: Table; from: RowKey; to: RowKey; height: number }
+  | { if: "policy_is"; token: TokenId; digest: Hash };
 export const Condition: c.Codec<Condition> = c.tagged("if",
   ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
   ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
@@ -417,7 +419,8 @@ export const Condition: c.Codec<Condition> = c.tagged("if",
   ["relation_is", c.strict({ relation: RelationId, hash: Hash })],
   ["fee_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount, max_fee: Amount })],
   ["user_is", c.strict({ user: UserId, version: c.u64 })],
-  ["unchanged", c.strict({ table: Table, from: RowKey, to: RowKey, height: c.u64 })]);
+  ["unchanged", c.strict({ table: Table, from: RowKey, to: RowKey, height: c.u64 })],
+  ["policy_is", c.strict({ token: TokenId, digest: Hash })]);
 
 /** The id of a hold. Text form `kjp1…`. */
 export type PendingId = string;
@@ -495,7 +498,7 @@ export type AdminAction =
   | { type: "set_role"; token: TokenId; grant: Grant }
   | { type: "recover"; user: UserId; access: Access }
   | { type: "audit"; token: TokenId; height: number; header: Hash }
-  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; loss?: Loss | null }
+  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; loss?: Loss | null; value_date?: Date | null }
   | { type: "reinstate"; token: TokenId; payments: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
   | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash; lines: ClosingLine[] }
   | { type: "cancel_claim"; token: TokenId; claim: ClaimId }
@@ -511,7 +514,7 @@ export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["set_role", c.strict({ token: TokenId, grant: Grant })],
   ["recover", c.strict({ user: UserId, access: Access })],
   ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
-  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, loss: c.option(Loss) })],
+  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, loss: c.option(Loss), value_date: c.option(Date) })],
   ["reinstate", c.strict({ token: TokenId, payments: c.list(PaymentPart), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
   ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash, lines: c.list(ClosingLine) })],
   ["cancel_claim", c.strict({ token: TokenId, claim: ClaimId })],
@@ -705,14 +708,14 @@ export type Notice =
   | { type: "rejoin"; member: number }
   | { type: "eject"; members: number[] }
   | { type: "quarantine"; height: number; voted: Hash; vote: Vote; certified: Hash; certificate: Certificate }
-  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string }
+  | { type: "recover"; keep: number[]; admit: NodeCertificate[]; floor?: Quorum | null; reason: string; binary?: Hash | null }
   | { type: "support"; member: number; protocol: number };
 export const Notice: c.Codec<Notice> = c.tagged("type",
   ["leave", c.strict({ member: c.u16 })],
   ["rejoin", c.strict({ member: c.u16 })],
   ["eject", c.strict({ members: c.list(c.u16) })],
   ["quarantine", c.strict({ height: c.u64, voted: Hash, vote: Vote, certified: Hash, certificate: Certificate })],
-  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string })],
+  ["recover", c.strict({ keep: c.list(c.u16), admit: c.list(NodeCertificate), floor: c.option(Quorum), reason: c.string, binary: c.option(Hash) })],
   ["support", c.strict({ member: c.u16, protocol: c.u8 })]);
 
 /** A member's signature on a notice. */
@@ -3443,12 +3446,14 @@ export type HistoryStatus = {
   to_fetch: number;
   /** The number of blocks that it has yet to index before it finds old transactions by id. */
   to_index: number;
+  /** Whether it has yet to compare its payee names with another member's since it started. */
+  is_copying_payee_names: boolean;
   /** The number of damaged files of blocks that it has rewritten since it started. */
   repairs: number;
   /** The number of times that it has read and checked all its blocks since then. */
   scrubs: number;
 };
-export const HistoryStatus: c.Codec<HistoryStatus> = c.struct({ copies: c.u16, copies_min: c.u16, first_height: c.u64, lost: c.list(HeightRange), unreachable: c.u64, damaged: c.u64, to_fetch: c.u64, to_index: c.u64, repairs: c.u64, scrubs: c.u64 });
+export const HistoryStatus: c.Codec<HistoryStatus> = c.struct({ copies: c.u16, copies_min: c.u16, first_height: c.u64, lost: c.list(HeightRange), unreachable: c.u64, damaged: c.u64, to_fetch: c.u64, to_index: c.u64, is_copying_payee_names: c.bool, repairs: c.u64, scrubs: c.u64 });
 
 /** The partitions of one member. */
 export type HolderView = {
