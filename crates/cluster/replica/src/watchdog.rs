@@ -278,10 +278,12 @@ impl Watchdog {
         self.report_of(peer, now_ms).is_some_and(|it| it.can_sign && !it.is_disk_low)
     }
 
-    /// Returns whether a peer is building a snapshot at the monotonic time `now_ms`.
+    /// Returns a peer that is building a snapshot at the monotonic time `now_ms`.
     #[must_use]
-    pub fn peer_builds_snapshot(&self, now_ms: u64) -> bool {
-        self.reports.values().any(|(at_ms, it)| it.builds_snapshot && is_fresh(*at_ms, now_ms))
+    pub fn snapshot_builder(&self, now_ms: u64) -> Option<u16> {
+        let builds =
+            |peer: &u16| self.report_of(*peer, now_ms).is_some_and(|it| it.builds_snapshot);
+        self.reports.keys().copied().find(builds)
     }
 
     /// Returns whether member `me`, as leader, could finalise blocks only with a peer whose disk

@@ -292,8 +292,10 @@ impl Keeper {
         if round.copies.is_some() {
             let oldest = retained_from.iter().copied().min().unwrap_or(0);
             let assigned = self.placement.get(&self.me).copied();
-            // Until it has a placement, a member keeps what it has.
-            let end = if assigned.is_some() { round.snapshot_height } else { 0 };
+            // Until it has a placement, a member keeps what it has. A peer cannot release a file
+            // before the new holder has it, so that must not wait for the holder's next snapshot.
+            let ends = self.live(round).map(|(_, it)| it.kept.end().min(log.end));
+            let end = assigned.map_or(0, |_| ends.fold(round.snapshot_height, u64::max));
             wanted = heights_of(assigned.unwrap_or(u64::MAX), oldest..log.end.max(files.end()));
             (missing, kept) =
                 (wanted.within(0..end).without(&files), in_files.intersection(&wanted));

@@ -61,13 +61,16 @@ impl Compactor {
         lower_priority();
         let mut backlog = Backlog::after(self.reader.store.snapshots.height());
         let (mut scrubbed_to, mut scrub_at) = (None, Instant::now());
+        let mut has_just_built = false;
         while !self.health.stopping() {
             if Instant::now() >= scrub_at {
                 scrubbed_to = self.scrub(scrubbed_to.unwrap_or(0), &mut backlog);
                 let pause = if scrubbed_to.is_some() { Duration::ZERO } else { SCRUB_PAUSE };
                 scrub_at = Instant::now() + scrub_time(self.files.file_bytes(), 0) + pause;
             }
-            let mut pause = match self.build_next(&mut backlog) {
+            let built = self.build_next(&mut backlog, has_just_built);
+            has_just_built = matches!(built, Ok(true));
+            let mut pause = match built {
                 Ok(true) => Duration::ZERO,
                 Ok(false) | Err(SnapshotError::Stopping) => POLL_INTERVAL,
                 Err(error) => {
@@ -123,15 +126,18 @@ impl Compactor {
     }
 
     /// Waits until no peer has been building a snapshot for a time that differs between members.
-    fn wait_for_turn(&self) {
+    /// The turn passes on by member number, so that it reaches all even if snapshots are always due.
+    fn wait_for_turn(&self, has_just_built: bool) {
         let (me, began) = (self.cluster.me, Instant::now());
-        let rank = peers(&self.cluster.membership(), me).filter(|peer| *peer < me).count();
-        let (wait, mut quiet_since) = (TURN_STEP * u32::try_from(rank).unwrap_or(0), began);
+        let (mut last, mut quiet_since) = (if has_just_built { me } else { u16::MAX }, began);
         while began.elapsed() < TURN_WAIT_MAX && !self.health.stopping() {
             let now_ms = self.reader.clock.now().reading().monotonic_ms;
-            if self.cluster.watchdog.lock().peer_builds_snapshot(now_ms) {
-                quiet_since = Instant::now();
-            } else if quiet_since.elapsed() >= wait {
+            let place = |member: u16| member.wrapping_sub(last).wrapping_sub(1);
+            let rank =
+                peers(&self.cluster.membership(), me).filter(|it| place(*it) < place(me)).count();
+            if let Some(builder) = self.cluster.watchdog.lock().snapshot_builder(now_ms) {
+                (last, quiet_since) = (builder, Instant::now());
+            } else if quiet_since.elapsed() >= TURN_STEP * u32::try_from(rank).unwrap_or(0) {
                 return;
             }
             self.health.sleep(TURN_STEP / 10);
@@ -139,7 +145,11 @@ impl Compactor {
     }
 
     /// Builds the next snapshot if it is due, and returns whether it was.
-    fn build_next(&self, backlog: &mut Backlog) -> Result<bool, SnapshotError> {
+    fn build_next(
+        &self,
+        backlog: &mut Backlog,
+        has_just_built: bool,
+    ) -> Result<bool, SnapshotError> {
         let (store, before_ms) = (&self.reader.store, self.expired_before_ms()?);
         let previous = store.snapshots.newest();
         let compaction = Compaction {
@@ -152,7 +162,7 @@ impl Compactor {
         if !compaction.count(backlog, self.interval_transactions, before_ms)? {
             return Ok(false);
         }
-        self.wait_for_turn();
+        self.wait_for_turn(has_just_built);
         self.cluster.watchdog.lock().builds_snapshot = true;
         let built = compaction.build(backlog.height);
         self.cluster.watchdog.lock().builds_snapshot = false;
