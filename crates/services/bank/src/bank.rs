@@ -288,7 +288,10 @@ impl Bank {
         if !is_repeat && !self.record(&mut shared, event)? {
             return Err(problem(problem::WRONG_STATE, "All of the request has started or ended."));
         }
-        self.view(&shared, request)
+        drop(shared);
+        // An old copy would execute the request. If this fails, it is repeated in the background.
+        let _ = self.mark();
+        self.view(&self.shared.lock(), request)
     }
 
     /// Returns a request, after waiting up to `wait` while it is being executed.

@@ -6,8 +6,8 @@
 //! up already, another copy of the journal has gone further.
 //!
 //! # Invariants
-//! - A debit, a transaction or a booking of the net position is sent only after a mark that follows
-//!   it in the journal has been published. Other bookings have keys that an old copy derives too.
+//! - A booking or a transaction is sent only after a mark that follows its step in the journal has
+//!   been published.
 //! - Marks are published in order and without gaps, so one lookup finds out whether there are more.
 
 use crate::bank::Bank;
@@ -73,6 +73,11 @@ impl Bank {
             *fence = Fence::Published(marks);
         }
         if !is_marked {
+            // A second copy may have been started while this one was running.
+            if self.core.status(&mark_key(self.owner, marks))?.is_some() {
+                *fence = Fence::Behind;
+                return Err(JournalBehind.into());
+            }
             self.shared.lock().journal.record(Event::Marked)?;
             publish(marks + 1)?;
             *fence = Fence::Published(marks + 1);

@@ -229,7 +229,8 @@ impl Bank {
         let mut done = None;
         loop {
             let today = self.today();
-            if let Err(error) = self.check_journal() {
+            // This covers events that no step follows, such as a cancellation.
+            if let Err(error) = self.mark() {
                 tracing::warn!(%error, "cannot confirm that the journal is current");
             } else if done == Some(today) {
                 self.try_booking_position();

@@ -203,8 +203,9 @@ impl Bank {
         let timeout_ms = u64::from(settings.core.debit_timeout_seconds) * 1_000;
         match job.saga.step {
             Step::Debit(since_ms) if now_ms() > since_ms + timeout_ms => return Ok(Input::GiveUp),
-            Step::Debit(_) | Step::Submit(_) => self.mark()?,
-            Step::CancelDebit | Step::Credit | Step::Suspend => self.check_journal()?,
+            Step::Debit(_) | Step::CancelDebit | Step::Submit(_) | Step::Credit | Step::Suspend => {
+                self.mark()?;
+            }
             Step::Queued | Step::Sign | Step::Done(_) => {}
         }
         let answer = match &job.saga.step {
