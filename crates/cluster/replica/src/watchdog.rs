@@ -278,6 +278,12 @@ impl Watchdog {
         self.report_of(peer, now_ms).is_some_and(|it| it.can_sign && !it.is_disk_low)
     }
 
+    /// Returns whether the last report of `peer`, however old, says that it cannot sign.
+    #[must_use]
+    pub fn peer_cannot_sign(&self, peer: u16) -> bool {
+        self.reports.get(&peer).is_some_and(|(_, it)| !it.can_sign)
+    }
+
     /// Returns a peer that is building a snapshot at the monotonic time `now_ms`.
     #[must_use]
     pub fn snapshot_builder(&self, now_ms: u64) -> Option<u16> {

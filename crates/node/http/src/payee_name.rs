@@ -31,7 +31,7 @@ const GROUP_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The pause between two sweeps. With the other pauses, it stays below an hour.
 const SWEEP_PAUSE: Duration = Duration::from_secs(600);
 /// The pause before a member tries again to copy the names of the others.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 /// A node can be a few blocks behind the one that answered the sponsor, and then does not know the
 /// commitment yet. It gets this many attempts, with a pause between them.
 const ATTEMPTS: u32 = 5;

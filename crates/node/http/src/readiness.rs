@@ -41,6 +41,7 @@ use kanjo_types::membership::Member;
 use kanjo_types::outcome::Refusal;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Interval at which a waiting request checks the node's readiness.
@@ -131,6 +132,13 @@ fn indexing(api: &Api) -> Option<Problem> {
         .then(|| Problem::new("index_behind", "this node is indexing old blocks"))
 }
 
+/// Returns a problem while a member lacks payee names, so that whoever replaces disks in turn
+/// waits.
+fn copying_names(api: &Api) -> Option<Problem> {
+    let is_incomplete = api.reader.payee_names.is_incomplete.load(Ordering::Relaxed);
+    is_incomplete.then(|| Problem::new("catching_up", "this node is copying payee names"))
+}
+
 /// Readiness probe: 200 if the node serves current data, has a vote, and transactions can become
 /// final; otherwise 503 with a code and the reason.
 #[utoipa::path(get, path = "/health/ready", tag = "operation", operation_id = "check_readiness",
@@ -138,7 +146,8 @@ fn indexing(api: &Api) -> Option<Problem> {
         (status = 200, body = String, description = "The node is ready."),
         (status = 503, body = String, description = "The node is not ready.")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
-    let Some(problem) = not_ready(&api).or_else(|| indexing(&api)) else {
+    let Some(problem) = not_ready(&api).or_else(|| indexing(&api)).or_else(|| copying_names(&api))
+    else {
         return "ready\n".into_response();
     };
     let retry = [(header::RETRY_AFTER, "1")];

@@ -18,7 +18,7 @@ use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Operation};
 use std::collections::BTreeMap;
 
-/// The members that are connected and not recovering, each with its binary if that is known.
+/// The members that are up and can vote, each with its binary if that is known.
 pub type LiveMembers = BTreeMap<u16, Option<Hash>>;
 
 /// Checks a transaction before its execution. `live` returns `None` on a ledger without a cluster.
@@ -46,9 +46,9 @@ fn check_changes(
 ) -> Result<(), RefusalError> {
     let changes = operations.iter().filter_map(|operation| {
         let Operation::ChangeMembership { change } = operation else { return None };
-        Some(change).filter(|change| !change.is_upgrade())
+        Some(change)
     });
-    let live = changes.clone().next().and_then(|_| live());
+    let live = changes.clone().find(|it| !it.is_upgrade()).and_then(|_| live());
     let Some((after, live)) = live.and_then(|it| Some((forecast(before, changes, genesis)?, it)))
     else {
         return Ok(());
@@ -57,7 +57,7 @@ fn check_changes(
     let excludes_binaries = before.measurements.iter().any(|it| !after.allows(&it.binary_hash))
         || (before.measurements.is_empty() && !after.measurements.is_empty());
     let obstacle = |number: u16| match live.get(&number) {
-        None => Some("is down or recovering"),
+        None => Some("is down, recovering or unable to sign"),
         Some(None) => excludes_binaries.then_some("runs a binary that is not known yet"),
         Some(Some(binary)) => (!after.allows(binary)).then_some("would run a forbidden binary"),
     };
@@ -75,8 +75,22 @@ fn check_changes(
 mod tests {
     use super::*;
     use crate::finality::testing::genesis;
-    use kanjo_types::membership::{Measurement, MemberKind, MembershipChange};
+    use kanjo_types::membership::{Measurement, MemberKind, MembershipChange, UpgradeLock};
     use kanjo_types::quorum::Quorum;
+
+    #[test]
+    fn the_end_of_an_upgrade_does_not_hide_the_changes_after_it() {
+        let mut membership = Membership::from_genesis(&genesis(&[MemberKind::Executor; 3]));
+        let (running, mistyped) = (Hash([1; 32]), Hash([2; 32]));
+        let lock = UpgradeLock { binary_hash: mistyped, holder: "ops".to_owned() };
+        membership.upgrade = Some(lock.clone());
+        let measurement = Measurement { binary_hash: mistyped, note: "new".to_owned() };
+        let changes =
+            [MembershipChange::EndUpgrade { lock }, MembershipChange::Allow { measurement }];
+        let operations = changes.map(|change| Operation::ChangeMembership { change });
+        let live = || Some((0..3).map(|number| (number, Some(running))).collect());
+        assert!(check_changes(&operations, &membership, membership.rules, live).is_err());
+    }
 
     #[test]
     fn a_change_is_refused_if_the_voters_that_are_up_would_be_no_quorum() {

@@ -30,6 +30,8 @@ const EXPENSIVE_US: u64 = 1_000;
 const DECODED_BYTES_PER_US: u64 = 1 << 10;
 /// After an expensive turn, that queue pauses for this many times as long.
 const PAUSE_FACTOR: u32 = 3;
+/// The time for which only cheap jobs run once the links have carried an expensive one.
+const CONGESTION_PAUSE: Duration = Duration::from_millis(100);
 /// Time after a cheap job for which more are expected.
 const CONTENTION: Duration = Duration::from_secs(1);
 
@@ -75,6 +77,7 @@ pub(crate) struct RunQueue {
     expensive: FairQueue<CheckedJob>,
     paused_until: Option<Instant>,
     last_cheap: Option<Instant>,
+    was_expensive: bool,
 }
 
 impl RunQueue {
@@ -149,6 +152,7 @@ impl RunQueue {
     fn begin(&mut self, job: CheckedJob, is_expensive: bool, now: Instant) -> Option<Turn> {
         let mut turn = Turn { job, is_expensive };
         if turn.job.submission.advance(Stage::Executing) {
+            self.was_expensive = is_expensive;
             return Some(turn);
         }
         turn.job.refuse(Refusal::Overloaded);
@@ -174,6 +178,14 @@ impl RunQueue {
         } else {
             waiting.next = job.first;
             self.add(job);
+        }
+    }
+
+    /// Notes that no job can run, because too much waits for finality. If an expensive job has
+    /// caused that, the next one must not take all the room again.
+    pub(crate) fn note_congestion(&mut self, now: Instant) {
+        if self.was_expensive && self.is_contended(now) {
+            self.paused_until = self.paused_until.max(Some(now + CONGESTION_PAUSE));
         }
     }
 
@@ -258,6 +270,19 @@ mod tests {
         caller.note_execution(Duration::from_millis(10));
         jobs(&caller, 1, 3).into_iter().for_each(|job| run_queue.add(job));
         assert_eq!(step(&mut run_queue, &mut Instant::now()), Some((0, 0, true)));
+    }
+
+    #[test]
+    fn after_congestion_by_an_expensive_job_a_cheap_one_goes_first() {
+        let (mut run_queue, mut now) = (RunQueue::default(), Instant::now());
+        let [heavy, modest] = callers();
+        let all = [jobs(&heavy, 1, 5_000), jobs(&heavy, 1, 5_000), jobs(&modest, 1, 3)];
+        all.into_iter().flatten().for_each(|job| run_queue.add(job));
+        for is_expensive in [true, false, true] {
+            assert_eq!(step(&mut run_queue, &mut now).map(|it| it.2), Some(is_expensive));
+            now += Duration::from_secs(10);
+            run_queue.note_congestion(now);
+        }
     }
 
     #[test]

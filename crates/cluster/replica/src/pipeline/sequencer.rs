@@ -507,6 +507,9 @@ impl<E: Environment> Sequencer<E> {
                 return Action::Wait;
             }
             let is_congested = !self.run_queue.is_empty() && self.is_congested();
+            if is_congested {
+                self.run_queue.note_congestion(self.env.now());
+            }
             let takes_turns = self.production.mode() != Mode::Paused && !is_congested;
             if takes_turns
                 && !self.env.has_messages()

@@ -39,6 +39,8 @@ pub struct PayeeNames {
     writing: Mutex<()>,
     /// Whether this member has copied the names of another since it started.
     pub is_synchronized: AtomicBool,
+    /// Whether it is doing that now, and has found that it lacks some.
+    pub is_incomplete: AtomicBool,
 }
 
 fn lines(text: &str) -> BTreeSet<&str> {
@@ -54,7 +56,13 @@ impl PayeeNames {
     pub fn new(data: &Path, ledger: &Arc<RwLock<Ledger>>) -> Self {
         let dir = data.join(DIRECTORY);
         let ledger = Arc::downgrade(ledger);
-        Self { dir, ledger, writing: Mutex::default(), is_synchronized: AtomicBool::new(false) }
+        Self {
+            dir,
+            ledger,
+            writing: Mutex::default(),
+            is_synchronized: false.into(),
+            is_incomplete: false.into(),
+        }
     }
 
     fn path(&self, group: u8) -> PathBuf {

@@ -101,6 +101,7 @@ pub async fn synchronize(cluster: &ClusterState, names: &Arc<PayeeNames>) -> boo
             is_complete = false;
         }
     }
+    names.is_incomplete.store(false, Ordering::Relaxed);
     names.is_synchronized.fetch_or(is_complete, Ordering::Relaxed);
     is_complete
 }
@@ -115,6 +116,8 @@ async fn copy_from(cluster: &ClusterState, names: &Arc<PayeeNames>, peer: u16) -
     let own = tokio::task::spawn_blocking(move || store.digests()).await??;
     for (group, (own, theirs)) in (0..=u8::MAX).zip(own.into_iter().zip(theirs)) {
         if own != theirs {
+            let is_first = !names.is_synchronized.load(Ordering::Relaxed);
+            names.is_incomplete.store(is_first, Ordering::Relaxed);
             let (text, store) = (call(Request::Group(group)).await?, names.clone());
             let merge = move || store.merge(group, &String::from_utf8_lossy(&text));
             tokio::task::spawn_blocking(merge).await??;

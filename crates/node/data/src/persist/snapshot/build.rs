@@ -221,6 +221,7 @@ impl Compaction<'_> {
             read_change(&mut file, tree.table).map_err(io_error(&path))?
         {
             self.check_running()?;
+            self.files.check_space(0)?;
             for (record, retired) in records {
                 rows.put(record, retired, by.as_ref());
             }

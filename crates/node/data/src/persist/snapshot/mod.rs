@@ -152,7 +152,8 @@ impl SnapshotFiles {
         Self { disk, data, chain, segment_bytes, memory_bytes: 0, reserve_bytes: 0 }
     }
 
-    fn check_space(&self, bytes: usize) -> Result<(), SnapshotError> {
+    /// Fails if `bytes` more would take the disk's reserve.
+    pub fn check_space(&self, bytes: usize) -> Result<(), SnapshotError> {
         let needed = self.reserve_bytes + bytes as u64;
         let is_short = crate::persist::data::disk_free(&self.data).is_some_and(|it| it < needed);
         if is_short { Err(SnapshotError::Reserve) } else { Ok(()) }
@@ -277,6 +278,7 @@ impl SnapshotFiles {
         let mut chunks = self.open_chunks(&dir)?;
         while chunks.next_height() < manifest.chunks() {
             let page = fetch(chunks.next_height())?;
+            self.check_space(page.iter().map(Vec::len).sum())?;
             append_chunks(&mut chunks, &page)?;
         }
         drop(chunks);

@@ -51,6 +51,9 @@ pub(crate) struct TelemetryReport {
     pub disk_free: u64,
     /// Newest final height.
     pub height: u64,
+    /// The number of committed blocks above that. Heights from different moments cannot be
+    /// compared.
+    pub lag: u64,
     /// The least round-trip time of each connection in microseconds, by member number.
     pub round_trips: Vec<(u16, u64)>,
     /// The share of recent heights for which each voter voted in time, in thousandths, by member
@@ -153,7 +156,6 @@ fn candidates<'a>(
     membership: &'a Membership,
     telemetry: &'a BTreeMap<u16, TelemetryReport>,
 ) -> Vec<Candidate<'a>> {
-    let newest = telemetry.values().map(|one| one.height).max().unwrap_or(0);
     let live = membership.numbered().filter_map(|(number, member)| {
         let report = telemetry.get(&number)?;
         let is_active = !matches!(
@@ -165,7 +167,7 @@ fn candidates<'a>(
             number,
             member,
             telemetry: report,
-            lag: newest.saturating_sub(report.height),
+            lag: report.lag,
             in_time: in_time(telemetry, number),
         })
     });

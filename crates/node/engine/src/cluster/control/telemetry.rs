@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Interval between telemetry reports.
@@ -32,7 +33,7 @@ const WINDOW_MIN: usize = 16;
 /// Number of newest heights to skip, because their votes may still arrive.
 const RECENT_SKIPPED: u64 = 2;
 /// First byte of a message. Increment it whenever [`TelemetryReport`] changes.
-const VERSION: u8 = 2;
+const VERSION: u8 = 3;
 /// Maximum size of an accepted message.
 const BYTES_MAX: usize = 64 << 10;
 
@@ -119,10 +120,12 @@ impl Telemetry {
         let voters: Vec<u16> = membership.voters().map(|(number, _)| number).collect();
         let suspected: BTreeSet<u16> =
             cluster.suspicions().into_iter().map(|(member, _, _)| member).collect();
+        let height = store.tip().height;
         let own = TelemetryReport {
             verifications_per_s: verifications_per_s(resources.verify_threads),
             disk_free: kanjo_node_data::persist::data::disk_free(&resources.data).unwrap_or(0),
-            height: store.tip().height,
+            height,
+            lag: cluster.committed.load(Ordering::Relaxed).saturating_sub(height),
             round_trips: Vec::from_iter(least.clone()),
             in_time: self.in_time(&voters),
             suspected: suspected.into_iter().collect(),

@@ -170,9 +170,19 @@ impl SnapshotClient {
         }
     }
 
-    fn call(&self, to: u16, request: Request, ttl: Duration) -> Receiver<Result<Bytes, BusError>> {
+    /// Starts a call that may stand still for `ttl`, and take `limit` in all.
+    fn call(
+        &self,
+        to: u16,
+        request: Request,
+        ttl: Duration,
+        limit: Duration,
+    ) -> Receiver<Result<Bytes, BusError>> {
         let (bus, body) = (self.cluster.bus.clone(), codec::to_bytes(&request).into());
-        self.spawn(async move { bus.call(to, Topic::Snapshot, body, ttl).await })
+        self.spawn(async move {
+            let call = tokio::time::timeout(limit, bus.call(to, Topic::Snapshot, body, ttl));
+            call.await.unwrap_or(Err(BusError::Timeout))
+        })
     }
 
     /// Returns the peers' offers, and whether every peer answered.
@@ -181,7 +191,8 @@ impl SnapshotClient {
         let peers = membership.numbered().filter(|(number, member)| {
             *number != self.cluster.me && member.status != MemberStatus::Removed
         });
-        let call = |(peer, _)| (peer, self.call(peer, Request::Offer, OFFER_TIMEOUT));
+        let call =
+            |(peer, _)| (peer, self.call(peer, Request::Offer, OFFER_TIMEOUT, 5 * OFFER_TIMEOUT));
         let calls: Vec<_> = peers.map(call).collect();
         let offer = |(peer, call): &(u16, Receiver<Result<Bytes, BusError>>)| {
             Some((*peer, codec::from_bytes(&self.wait(call).ok()?.ok()?).ok()?))
@@ -305,6 +316,7 @@ impl Transfer<'_> {
                 }
                 verified.push(chunk);
             }
+            client.files.check_space(verified.iter().map(Vec::len).sum())?;
             staging.append_chunks(&verified)?;
             checked?;
         }
@@ -330,7 +342,7 @@ impl Transfer<'_> {
     fn request(&mut self, request: Request) -> Result<Bytes, TransferError> {
         let (start, timeout) =
             (Instant::now(), self.deadline.timeout().ok_or(TransferError::Slow)?);
-        let call = self.client.call(self.source.peer, request, timeout);
+        let call = self.client.call(self.source.peer, request, timeout, self.deadline.page_limit());
         let response = match self.client.wait(&call)? {
             Err(BusError::Timeout) => return Err(TransferError::Slow),
             response => response?,

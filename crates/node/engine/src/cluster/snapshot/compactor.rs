@@ -126,7 +126,7 @@ impl Compactor {
     }
 
     /// Waits until no peer has been building a snapshot for a time that differs between members.
-    /// The turn passes on by member number, so that it reaches all even if snapshots are always due.
+    /// The turn passes on by member number, so that it reaches all even if one is always due.
     fn wait_for_turn(&self, has_just_built: bool) {
         let (me, began) = (self.cluster.me, Instant::now());
         let (mut last, mut quiet_since) = (if has_just_built { me } else { u16::MAX }, began);

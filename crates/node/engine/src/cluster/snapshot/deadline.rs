@@ -16,6 +16,9 @@ const BYTES_PER_S_FIRST: u32 = 256 << 10;
 /// The number of timeouts after which the required throughput stops halving, at 16 KiB/s.
 const HALVINGS_MAX: u32 = 4;
 
+/// The usual size of a page.
+const PAGE_BYTES: u64 = 2 << 20;
+
 /// The time for which one attempt may still wait for its peer.
 pub(super) struct TransferDeadline {
     left: Duration,
@@ -35,6 +38,15 @@ impl TransferDeadline {
     /// over.
     pub(super) fn timeout(&self) -> Option<Duration> {
         Some(self.left).filter(|left| !left.is_zero())
+    }
+
+    /// Returns the time after which a page counts as too slow although its bytes move. A peer that
+    /// has made way as often as counts has no such limit.
+    pub(super) fn page_limit(&self) -> Duration {
+        match self.bytes_per_s > BYTES_PER_S_FIRST >> HALVINGS_MAX {
+            true => self.left + Duration::from_secs(PAGE_BYTES) / self.bytes_per_s,
+            false => Duration::MAX,
+        }
     }
 
     /// Accounts for a response of `bytes` that took `waited`.

@@ -20,6 +20,7 @@ fn report(verifications_per_s: u64, disk_gib: u64, height: u64) -> TelemetryRepo
         verifications_per_s,
         disk_free: disk_gib << 30,
         height,
+        lag: 900_u64.saturating_sub(height),
         ..TelemetryReport::default()
     }
 }
@@ -65,7 +66,7 @@ fn roles_move_when_a_node_is_offline() {
 #[test]
 fn a_lagging_node_neither_coordinates_nor_serves_clients() {
     let (membership, mut reports) = (three_and_a_witness(), all());
-    reports.entry(1).and_modify(|one| one.height = 900 - LAG_MAX - 1);
+    reports.entry(1).and_modify(|one| one.lag = LAG_MAX + 1);
     let assignments = assign(&membership, &reports);
     assert_eq!(nodes_with(&assignments, NodeRole::Coordination), [2]);
     assert_eq!(nodes_with(&assignments, NodeRole::Client), [0, 2]);
@@ -171,7 +172,7 @@ fn the_leader_coordinates_until_it_is_ineligible_for_any_reason() {
         |node, it| it.accepts = (node == 0).then_some(bit(NodeRole::Backup)),
         |node, it| it.verifications_per_s /= if node == 0 { 3 } else { 1 },
         |node, it| it.round_trips = vec![(9, if node == 0 { 100_000 } else { 1_000 })],
-        |node, it| it.height += if node == 0 { 0 } else { 100 },
+        |node, it| it.lag = if node == 0 { 100 } else { 0 },
         |_, it| it.in_time = vec![(0, 10)],
         |_, it| it.suspected = vec![0],
     ];
