@@ -114,7 +114,7 @@ const BUGS: [Bug; 18] = [
     Bug {
         name: "hung-leader",
         file: "crates/cluster/replica/src/watchdog.rs",
-        original: "now_ms.abs_diff(since_ms) > DISK_STALL_MS",
+        original: "*own > DISK_STALL_MS",
         wrong: "false",
     },
     Bug {

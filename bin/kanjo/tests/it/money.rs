@@ -504,7 +504,7 @@ fn terms_interest_and_scheduled_payments_work() {
     fixture.refused("token issue EUR alice 500", "not_approved");
     fixture.run_ok("terms set alice --token EUR --approve");
     fixture.run_ok("token issue EUR alice 500");
-    fixture.refused("pay alice bob 1 --token EUR", "not_approved");
+    fixture.refused("pay alice bob 1 --token EUR", "wallet_unavailable");
     fixture.run_ok("terms set bob --token EUR --approve");
     fixture.refused("pay alice bob 200 --token EUR", "payment_limit");
     let terms = fixture.json("terms set alice --token EUR --class 1 --credit 50");

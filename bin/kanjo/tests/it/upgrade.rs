@@ -240,7 +240,7 @@ fn no_change_of_the_membership_costs_the_quorum_while_a_member_is_down() {
     ] {
         let error = &harness.try_cli(1, change).1["error"];
         assert_eq!(error["code"], "too_few_voters", "{change:?}");
-        assert!(error["message"].as_str().unwrap().contains("c is not connected"), "{error}");
+        assert!(error["field"].as_str().unwrap().contains("c is down"), "{error}");
     }
     harness.cli(1, &["cluster", "remove", "c", "--reason=test"]);
     harness.pay(1, "1");

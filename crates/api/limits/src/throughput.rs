@@ -5,8 +5,8 @@
 
 use crate::LimitError;
 use parking_lot::Mutex;
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 
@@ -52,11 +52,14 @@ impl ThroughputWindow {
     }
 }
 
-/// Admits requests in order of arrival, as far as a [`ThroughputWindow`] has room.
+/// Admits requests as far as a [`ThroughputWindow`] has room. Clients take turns, and the requests
+/// of one client are admitted in order of arrival.
 #[derive(Debug, Default)]
 pub struct Throttle {
     /// Held by the request that is next.
     turn: tokio::sync::Mutex<()>,
+    /// For each client with waiting requests, the lock of the one that waits for `turn`.
+    lines: Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>,
     window: Mutex<ThroughputWindow>,
     has_completed: Notify,
 }
@@ -73,8 +76,16 @@ impl Throttle {
     ///
     /// # Errors
     /// Returns [`WAITED_TOO_LONG`] after [`WAIT_MAX`].
-    pub async fn admit(self: &Arc<Self>) -> Result<Admitted, LimitError> {
+    pub async fn admit(self: &Arc<Self>, client: &str) -> Result<Admitted, LimitError> {
+        let line = {
+            let mut lines = self.lines.lock();
+            lines.retain(|_, line| line.strong_count() > 0);
+            let line = lines.get(client).and_then(Weak::upgrade).unwrap_or_default();
+            lines.insert(client.to_owned(), Arc::downgrade(&line));
+            line
+        };
         let admit = async {
+            let _first = line.lock().await;
             let _turn = self.turn.lock().await;
             while self.window.lock().room(Self::REQUESTS_MIN, Instant::now()) == 0 {
                 self.has_completed.notified().await;
@@ -112,10 +123,12 @@ mod tests {
     async fn a_request_is_refused_once_it_has_waited_too_long_and_admitted_when_one_completes() {
         let (throttle, mut running) = (Arc::<Throttle>::default(), Vec::new());
         for _ in 0..Throttle::REQUESTS_MIN {
-            running.push(throttle.admit().await.unwrap());
+            running.push(throttle.admit("shop").await.unwrap());
         }
-        assert_eq!(throttle.admit().await.unwrap_err(), WAITED_TOO_LONG);
-        let (admitted, ()) = tokio::join!(throttle.admit(), async { drop(running.pop()) });
-        assert!(admitted.is_ok());
+        assert_eq!(throttle.admit("shop").await.unwrap_err(), WAITED_TOO_LONG);
+        // Two places become free, and the modest client gets one of them although it came last.
+        let [first, second, modest] = ["shop", "shop", "other"].map(|it| throttle.admit(it));
+        let (first, second, modest, ()) = tokio::join!(biased; first, second, modest, async { running.truncate(running.len() - 2) });
+        assert_eq!([first, second, modest].map(|it| it.is_ok()), [true, false, true]);
     }
 }

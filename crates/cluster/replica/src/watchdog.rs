@@ -78,6 +78,8 @@ pub struct PeerReport {
     pub clock: ClockReport,
     /// Whether it can sign votes that count.
     pub can_sign: bool,
+    /// Whether it has lagged behind its leader for seconds, as it does if its log hangs.
+    pub is_behind: bool,
     /// Whether its free disk space is below the reserve for operators.
     pub is_disk_low: bool,
     /// Whether it is building a snapshot.
@@ -278,10 +280,11 @@ impl Watchdog {
         self.report_of(peer, now_ms).is_some_and(|it| it.can_sign && !it.is_disk_low)
     }
 
-    /// Returns whether the last report of `peer`, however old, says that it cannot sign.
+    /// Returns whether the last report of `peer`, however old, says that it cannot vote on new
+    /// blocks.
     #[must_use]
-    pub fn peer_cannot_sign(&self, peer: u16) -> bool {
-        self.reports.get(&peer).is_some_and(|(_, it)| !it.can_sign)
+    pub fn peer_cannot_vote(&self, peer: u16) -> bool {
+        self.reports.get(&peer).is_some_and(|(_, it)| !it.can_sign || it.is_behind)
     }
 
     /// Returns a peer that is building a snapshot at the monotonic time `now_ms`.
@@ -428,8 +431,19 @@ impl Watchdog {
         };
         let Self { can_sign, is_disk_low, builds_snapshot, .. } = *self;
         let disk_delays_ms = self.disk_delays.map(|it| it.longest.0.max(it.pending_ms(now_ms)));
+        let is_behind = self
+            .not_ready(now_ms)
+            .is_some_and(|(why, lasted)| why == NotReady::CatchingUp && lasted.as_secs() > 0);
         let clock = clock.report();
-        PeerReport { clock, can_sign, is_disk_low, builds_snapshot, disk_delays_ms, leadership }
+        PeerReport {
+            clock,
+            can_sign,
+            is_behind,
+            is_disk_low,
+            builds_snapshot,
+            disk_delays_ms,
+            leadership,
+        }
     }
 
     /// Takes a peer's response to a ping that was sent at the monotonic time `sent_ms`.

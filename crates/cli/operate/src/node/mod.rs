@@ -206,13 +206,13 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     Ok(())
 }
 
-/// Listens for a request to shut down. If one meets a long start, the process exits.
+/// Listens for a request to shut down. If a signal meets a long start, the process exits. The end
+/// of standard input waits for the start, so that its errors are still reported.
 fn listen_for_shutdown(with_stdin: bool) -> CliResult<ShutdownSignal> {
     let shutdown = ShutdownSignal::listen(with_stdin)?;
     let requested = shutdown.clone();
     std::thread::spawn(move || {
-        requested.wait();
-        while !kanjo_node::is_in_long_start() {
+        while requested.signals() == 0 || !kanjo_node::is_in_long_start() {
             std::thread::sleep(POLL_INTERVAL);
         }
         kanjo_cli_kit::output::text::note(

@@ -68,6 +68,7 @@ impl Member {
                 let report = PeerReport {
                     clock,
                     can_sign,
+                    is_behind: false,
                     is_disk_low: false,
                     builds_snapshot: false,
                     disk_delays_ms: self.peer_delays_ms,

@@ -39,6 +39,7 @@ fn all_scenarios_pass_and_cover_every_result_code() {
         Refusal::InvalidNetting,
         Refusal::EvidenceTooLarge,
         Refusal::HiddenBalance,
+        Refusal::TooFewVoters,
     ];
     let in_tables = |code: &&Refusal| !own_tests.contains(*code) && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);

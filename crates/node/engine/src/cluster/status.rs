@@ -252,7 +252,7 @@ impl crate::pipeline::sequencer::ClusterView for ClusterState {
     fn live_members(&self) -> kanjo_replica::pipeline::quorum_guard::LiveMembers {
         let is_live = |it: &NodeView| it.connected != Some(false) && it.recovering != Some(true);
         let live = nodes(self, &self.membership(), None, 0).into_iter().filter(is_live);
-        let live = live.filter(|node| !self.watchdog.lock().peer_cannot_sign(node.number));
+        let live = live.filter(|node| !self.watchdog.lock().peer_cannot_vote(node.number));
         live.map(|node| (node.number, node.binary_hash)).collect()
     }
 }

@@ -157,9 +157,13 @@ fn sharded() -> (Cluster, Vec<Payment>) {
 #[test]
 fn three_members_hold_two_thirds_each_and_the_survivors_restore_the_copies() {
     let (mut cluster, old) = sharded();
-    let shares = settled_shares(&mut cluster);
-    // With only 40 old blocks, one of them is 2.5 %.
-    assert!(shares.iter().all(|it| it * 100 <= shares.iter().sum::<u64>() / 2 * 75), "{shares:?}");
+    let mut shares = Vec::new();
+    // A placement is rebalanced after it has settled. With only 40 old blocks, one of them is 2.5
+    // %.
+    wait(&mut cluster, "the shares are even", |cluster| {
+        shares = settled_shares(cluster);
+        shares.iter().all(|it| it * 100 <= shares.iter().sum::<u64>() / 2 * 75)
+    });
     assert_serves(&mut cluster, 1, &old);
     let (_runtime, gateway) = start_gateway(&cluster);
     let client = Client::new(&gateway.url()).unwrap();

@@ -171,9 +171,10 @@ fn a_reversal_reaches_each_line_of_a_payroll_and_the_payments_that_it_followed()
     let followed = all.payment(onward).unwrap();
     assert_eq!((followed.status, followed.reversed), (PaymentStatus::PartlyReversed, of(3).amount));
     assert_eq!(followed.refundable.0, 12_000 - followed.reversed.0);
-    // The other order was refunded, so the first of the payer's lines undoes only this one.
-    let external_id = |wallet| of(wallet).label.clone().and_then(|it| it.external_id);
-    assert_eq!([external_id(1), external_id(2)], [(); 2].map(|()| Some("two".to_owned())));
+    // The other order was refunded, so what comes from the first payee undoes only this one.
+    let lines = entries.iter().filter(|it| it.posting == of(2).posting);
+    let ids: Vec<_> = lines.map(|it| it.label.clone().and_then(|it| it.external_id)).collect();
+    assert_eq!(ids, [(); 2].map(|()| Some("two".to_owned())));
     assert_eq!(amounts(all, &with_status(PaymentStatus::Reversed)), [5_000]);
     assert_eq!(amounts(all, &with_status(PaymentStatus::PartlyReversed)), [12_000]);
 }

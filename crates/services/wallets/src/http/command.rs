@@ -132,7 +132,7 @@ impl<T: Send + 'static> Command<T> {
         render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
     ) -> Result<Response> {
         let Self { api, may_fund, intent, body } = self;
-        let admitted = api.commands.admit().await?;
+        let admitted = api.commands.admit(&intent.client).await?;
         let respond = move |manager: &Manager| {
             let _admitted = admitted;
             let rights = Rights::of(manager, &intent.client, may_fund);

@@ -348,6 +348,7 @@ impl Script {
             "text" => concatenate(arguments).into(),
             "get" => serde_json::from_slice(&self.get(&concatenate(arguments))).unwrap(),
             "time" => json!(self.now_ms() + first.as_u64().unwrap() * 1_000),
+            "policy_digest" => json!(kanjo_types::policy::Policy::digest(&typed!(first))),
             "closing" => {
                 let mut balances = kanjo_types::books::ClosingBalances::default();
                 for line in first.as_array().unwrap() {

@@ -142,7 +142,8 @@ impl SnapshotFiles {
         let segment_bytes = config.segment_bytes;
         let memory_bytes = config.cache_shares().snapshot;
         // The margin covers what a build and the logs write between two checks.
-        let reserve_bytes = config.disk_reserve() + config.disk_reserve().min(32 << 20) / 2;
+        let reserve_bytes =
+            config.disk_reserve().saturating_add(config.disk_reserve().min(32 << 20) / 2);
         Self { disk, data: config.data.clone(), chain, segment_bytes, memory_bytes, reserve_bytes }
     }
 
@@ -154,7 +155,7 @@ impl SnapshotFiles {
 
     /// Fails if `bytes` more would take the disk's reserve.
     pub fn check_space(&self, bytes: usize) -> Result<(), SnapshotError> {
-        let needed = self.reserve_bytes + bytes as u64;
+        let needed = self.reserve_bytes.saturating_add(bytes as u64);
         let is_short = crate::persist::data::disk_free(&self.data).is_some_and(|it| it < needed);
         if is_short { Err(SnapshotError::Reserve) } else { Ok(()) }
     }

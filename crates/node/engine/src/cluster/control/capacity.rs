@@ -16,7 +16,9 @@ const PREFERRED_FOR: Duration = Duration::from_secs(10);
 
 /// Returns the node that should lead instead of this one, and the code of the reason.
 fn successor(cluster: &ClusterState, prefer_capacity: bool) -> Option<(u16, &'static str)> {
-    let (membership, reports) = (cluster.membership(), cluster.telemetry.fresh());
+    let (membership, mut reports) = (cluster.membership(), cluster.telemetry.fresh());
+    // With little load, the reports of a member whose sentinel or disk hangs still look good.
+    reports.retain(|node, _| !cluster.watchdog.lock().peer_cannot_vote(*node));
     let coordinator = |leader| {
         let roles = assign(&membership, &reports, leader);
         roles.iter().find(|one| one.role == NodeRole::Coordination).map(|one| one.node)
