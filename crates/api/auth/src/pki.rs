@@ -6,7 +6,7 @@ use crate::files::{read_private, write_private};
 use crate::tls::{certificate_fingerprint, expires_ms, read_certificates};
 use crate::{AuthDir, AuthError, Fingerprint};
 use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer};
-use rcgen::{ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose};
+use rcgen::{ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256};
 use rustls::pki_types::ServerName;
 use std::path::Path;
 use std::time::Duration;
@@ -32,6 +32,11 @@ fn parameters(name: &str, hosts: Vec<String>, days: u32) -> Result<CertificatePa
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.is_ca = IsCa::ExplicitNoCa;
     Ok(parameters)
+}
+
+/// Generates a P-256 key. With rcgen's default, P-384, a handshake takes four times as long.
+fn generate_key() -> Result<KeyPair, AuthError> {
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)
 }
 
 fn write_pair(
@@ -64,7 +69,7 @@ impl Authority {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         if !path.exists() {
-            let key = KeyPair::generate()?;
+            let key = generate_key()?;
             write_pair(&path, &parameters.self_signed(&key)?.pem(), &key_path, &key)?;
         } else if !key_path.exists() {
             let problem = "the authority's key is elsewhere; pass its directory with --ca";
@@ -89,7 +94,7 @@ impl Authority {
         let mut parameters = parameters("Kanjo server", hosts, days)?;
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         parameters.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let certificate = parameters.signed_by(&key, &self.issuer)?.pem();
         write_private(&dir.ca(), &self.certificate)?;
         write_pair(&dir.certificate(), &certificate, &dir.certificate_key(), &key)
@@ -117,7 +122,7 @@ pub fn client_certificate(
 ) -> Result<(), AuthError> {
     let mut parameters = parameters(name, Vec::new(), days)?;
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    let key = KeyPair::generate()?;
+    let key = generate_key()?;
     write_pair(path, &parameters.self_signed(&key)?.pem(), key_path, &key)
 }
 

@@ -268,16 +268,21 @@ mod tests {
     use super::*;
     use crate::AuthDir;
     use crate::pki::{Authority, client_certificate};
-    use rustls::{ClientConnection, Connection, ServerConnection};
+    use rustls::{ClientConnection, Connection, HandshakeKind, ServerConnection};
 
     /// Runs a full handshake, and returns the client's certificate as the server saw it.
     fn handshake(client: &ClientConfig, server: &ServerTls) -> Result<Vec<u8>, rustls::Error> {
         let mut client = client.clone();
         client.resumption = rustls::client::Resumption::disabled();
+        Ok(connect(client, server)?.peer_certificates().unwrap()[0].to_vec())
+    }
+
+    /// Runs a handshake, and returns the server's side.
+    fn connect(client: ClientConfig, server: &ServerTls) -> Result<Connection, rustls::Error> {
         let client = ClientConnection::new(Arc::new(client), "localhost".try_into().unwrap())?;
         let (mut from, mut to): (Connection, Connection) =
             (client.into(), ServerConnection::new(server.config())?.into());
-        while from.is_handshaking() || to.is_handshaking() {
+        while from.is_handshaking() || to.is_handshaking() || from.wants_write() {
             let mut bytes = Vec::new();
             from.write_tls(&mut bytes).unwrap();
             let mut rest = bytes.as_slice();
@@ -287,8 +292,22 @@ mod tests {
             }
             std::mem::swap(&mut from, &mut to);
         }
-        let server = if matches!(from, Connection::Server(_)) { from } else { to };
-        Ok(server.peer_certificates().unwrap()[0].to_vec())
+        Ok(if matches!(from, Connection::Server(_)) { from } else { to })
+    }
+
+    #[test]
+    fn keys_are_p256_and_a_second_connection_resumes_the_session() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = AuthDir::create(root.path()).unwrap();
+        Authority::open(&dir).unwrap().issue(&dir, &[], 1).unwrap();
+        for path in [dir.ca_key(), dir.certificate_key()] {
+            let key = rcgen::KeyPair::from_pem(&std::fs::read_to_string(path).unwrap()).unwrap();
+            assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
+        let server = ServerTls::load(dir.certificate(), dir.certificate_key()).unwrap();
+        let client = ClientAuth { ca: Some(dir.ca()), ..ClientAuth::default() }.tls().unwrap();
+        let kinds = [(); 2].map(|()| connect(client.clone(), &server).unwrap().handshake_kind());
+        assert_eq!(kinds, [HandshakeKind::Full, HandshakeKind::Resumed].map(Some));
     }
 
     #[test]

@@ -129,7 +129,10 @@ pub(crate) fn end_point(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
 /// # Errors
 /// Returns [`TlsError::Generate`] if generation fails, for example because a name is invalid.
 pub fn self_signed(names: &[String]) -> Result<(String, String), TlsError> {
-    let generated = rcgen::generate_simple_self_signed(names);
-    let generated = generated.map_err(|error| TlsError::Generate(error.to_string()))?;
-    Ok((generated.cert.pem(), generated.signing_key.serialize_pem()))
+    let generate = || -> Result<_, rcgen::Error> {
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let certificate = rcgen::CertificateParams::new(names)?.self_signed(&key)?;
+        Ok((certificate.pem(), key.serialize_pem()))
+    };
+    generate().map_err(|error| TlsError::Generate(error.to_string()))
 }
