@@ -168,11 +168,12 @@ impl Gate {
     pub fn merge_credentials(
         &self,
         origin: &str,
-        copies: Vec<Credential>,
+        mut copies: Vec<Credential>,
     ) -> Result<(), AuthError> {
-        let checked = copies.iter().try_for_each(Credential::check);
-        let valid = copies.into_iter().filter(|it| it.check().is_ok()).collect();
-        self.update(Some(origin), |_| Ok(valid)).and(checked)
+        let mut invalid = None;
+        copies.retain(|it| it.check().map_err(|error| invalid = Some(error)).is_ok());
+        self.update::<AuthError>(Some(origin), |_| Ok(copies))?;
+        invalid.map_or(Ok(()), Err)
     }
 
     /// Revokes the keys that any of the `removed` members has held.

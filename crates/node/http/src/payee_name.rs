@@ -19,6 +19,7 @@ use kanjo_http::ApiError;
 use kanjo_node_data::query::payee_names::PayeeNames;
 use kanjo_node_engine::cluster::ClusterState;
 use kanjo_node_engine::cluster::payee_names::{exchange, synchronize};
+use kanjo_runtime::backoff::Backoff;
 use kanjo_types::WalletId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -167,12 +168,17 @@ pub(super) async fn publish(
 
 /// Copies the names of the other members whenever this one is up to date, until the server stops.
 pub(super) async fn replicate(api: Weak<Api>) {
+    // A pass reads all names, so one that keeps failing must not be repeated at once.
+    let mut backoff = Backoff::new(RETRY_PAUSE, SWEEP_PAUSE);
     while let Some(api) = api.upgrade() {
         let Some(cluster) = api.cluster.as_ref().filter(|it| !it.is_witness) else { return };
         let is_ready = api.recovery().is_none() && staleness(&api, Duration::ZERO).is_none();
         let is_done = is_ready && synchronize(cluster, &api.reader.payee_names).await;
         drop(api);
-        tokio::time::sleep(if is_done { SWEEP_PAUSE } else { RETRY_PAUSE }).await;
+        if is_done || !is_ready {
+            backoff.reset();
+        }
+        tokio::time::sleep(if is_done { SWEEP_PAUSE } else { backoff.next_delay() }).await;
     }
 }
 

@@ -85,6 +85,7 @@ pub(super) struct MemberThreads {
     commit: CommitPath,
     host: Arc<NodeHost>,
     pub credentials: Arc<CredentialSync>,
+    recovery: Option<tokio::task::JoinHandle<()>>,
 }
 
 /// Starts the member whose data is in `config.data`. After a rollback, `void` lists the blocks
@@ -161,7 +162,8 @@ pub(crate) fn start_member(
         .map_err(StartError::Raft)?;
 
     let credentials = Arc::new(CredentialSync::new(gate.clone(), cluster.clone()));
-    let member = MemberThreads { raft, raft_runtime, transport, commit, host, credentials };
+    let mut member =
+        MemberThreads { raft, raft_runtime, transport, commit, host, credentials, recovery: None };
     member.start_recovery(&builder, &cluster, watermark, vote_key, marks)?;
     member.connect_raft(&builder, &cluster, proposals);
     member.start_monitor(&builder, cluster.clone());
@@ -454,7 +456,7 @@ impl MemberThreads {
     /// Starts the task that decides how far Raft, which is still suspended, takes part, and the one
     /// that brings the credentials up to date.
     fn start_recovery(
-        &self,
+        &mut self,
         builder: &NodeBuilder,
         cluster: &Arc<ClusterState>,
         watermark: WatermarkFile,
@@ -480,7 +482,7 @@ impl MemberThreads {
         let task = RecoveryFiles::new(watermark, builder.reader.timelines.clone(), forks)
             .and_then(|files| RecoveryTask::new(host, raft, files, identity, marks))
             .map_err(StartError::Watermark)?;
-        self.transport.runtime.spawn(task.run(Timeouts::default().survey));
+        self.recovery = Some(self.transport.runtime.spawn(task.run(Timeouts::default().survey)));
         Ok(())
     }
 
@@ -564,6 +566,12 @@ impl MemberThreads {
         self.transport.mesh.close();
         self.transport.router.close();
         let _ = self.commit.signer.send(ToSign::Stop);
+        if let Some(recovery) = self.recovery {
+            // It may be writing the watermark. On a slow disk, that write would outlast the runtime
+            // and overlap with those of the next start.
+            recovery.abort();
+            let _ = self.transport.runtime.block_on(recovery);
+        }
         self.transport.runtime.shutdown_timeout(Duration::from_secs(1));
         self.raft_runtime.shutdown_timeout(Duration::from_secs(1));
     }
