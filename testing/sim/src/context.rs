@@ -162,8 +162,8 @@ pub struct SimContext {
     pub storage: Mutex<StorageCounts>,
     /// Maximum write latency of each slow disk, in microseconds.
     slow_disks: Mutex<BTreeMap<u16, u64>>,
-    /// The time that a flush takes on every member, on top of its random one.
-    pub(crate) flush_time: Mutex<Duration>,
+    /// The time that one writer's flush takes on every member, on top of its random one.
+    pub(crate) flush_time: Mutex<Option<(Writer, Duration)>>,
     /// Whether this is a [stress scenario](crate::stress).
     pub(crate) is_stressed: bool,
     /// The writer that hangs on each node, and until when.

@@ -4,7 +4,7 @@
 use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::collusion::run_for;
-use crate::context::{InjectedBug, SimContext};
+use crate::context::{InjectedBug, SimContext, Writer};
 use crate::failover::{MeasurementError, on_healthy_cluster};
 use crate::fixtures;
 use crate::member::{Member, Outcome};
@@ -29,6 +29,8 @@ pub enum Stress {
     Peak,
     /// Every flush takes five seconds, and execution waits for it.
     SlowFlushes,
+    /// Every request to a sentinel takes longer than followers wait for a heartbeat.
+    SlowSentinels,
 }
 
 /// How the cluster fared.
@@ -60,6 +62,7 @@ pub fn endure(
         Stress::SlowLink => (Some(60), 1, ms(0), ms(60_000)),
         Stress::Peak => (Some(40_000), 1_600, ms(6), ms(18_000)),
         Stress::SlowFlushes => (None, 12, ms(1_000), ms(30_000)),
+        Stress::SlowSentinels => (None, 100, ms(200), ms(30_000)),
     };
     let cache_sizes = if stress == Stress::SlowFlushes { &[0] } else { UNLIMITED_CACHE };
     let prepare = |sim: &mut SimContext| (sim.is_stressed, sim.injected_bug) = (true, bug);
@@ -74,13 +77,17 @@ pub fn endure(
             has_fixed_deadlines: bug == Some(InjectedBug::FixedDeadlines),
             ..NetworkConditions::default()
         });
-        *sim.flush_time.lock() = ms(if stress == Stress::SlowFlushes { 5_000 } else { 0 });
+        *sim.flush_time.lock() = match stress {
+            Stress::SlowLink | Stress::Peak => None,
+            Stress::SlowFlushes => Some((Writer::State, ms(5_000))),
+            Stress::SlowSentinels => Some((Writer::Sentinel, ms(1_000))),
+        };
         let result = Arc::new(Mutex::new(Endurance { unanswered: count, ..Endurance::default() }));
         for number in 0..count {
             spawn(pay(leader.clone(), number, interval * number, result.clone()));
         }
         run_for(cluster, duration).await;
-        *sim.flush_time.lock() = Duration::ZERO;
+        *sim.flush_time.lock() = None;
         let has_kept_leader = leader.leads_in(term) && leader.ended().is_none();
         Some(Endurance { has_kept_leader, ..result.lock().clone() })
     };

@@ -232,6 +232,12 @@ impl Entry {
         &self.stored
     }
 
+    /// Returns the size in bytes of the encoded entry, also while it is unsigned.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        ENTRY_HEAD_BYTES + self.content.encode().len()
+    }
+
     /// Returns the fields needed to verify the signature, or `None` if unsigned.
     #[must_use]
     pub fn head(&self) -> Option<EntryHead> {

@@ -50,6 +50,7 @@ pub(crate) struct Network<R> {
     pub(crate) id: u16,
     pub(crate) bus: Arc<dyn Bus>,
     pub(crate) log: LogReader,
+    pub(crate) signer: Arc<dyn ProposalSigner>,
     /// See [`crate::raft::RaftConfig::append_timeout_ms`].
     pub(crate) append_timeout: Duration,
     pub(crate) runtime: PhantomData<fn() -> R>,
@@ -69,6 +70,7 @@ pub(crate) struct Peer<R: AsyncRuntime> {
     link: Link<R>,
     heartbeats: bool,
     log: LogReader,
+    signer: Arc<dyn ProposalSigner>,
     late_heartbeat: Arc<Mutex<Option<LateHeartbeat<R>>>>,
 }
 
@@ -84,7 +86,8 @@ impl<R: AsyncRuntime> Network<R> {
         let Self { id, append_timeout, runtime, .. } = *self;
         let (to, bus) = (wire::number_of(target), self.bus.clone());
         let link = Link { id, to, bus, append_timeout, runtime };
-        Peer { link, heartbeats, log: self.log.clone(), late_heartbeat: Arc::default() }
+        let signer = self.signer.clone();
+        Peer { link, heartbeats, log: self.log.clone(), signer, late_heartbeat: Arc::default() }
     }
 }
 
@@ -164,6 +167,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer<R> {
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         assert!(request.entries.is_empty(), "entries are sent by `stream_append`");
         let (action, ttl) = (RPCTypes::AppendEntries, self.link.append_timeout);
+        if self.signer.is_blocked() {
+            // This node can order nothing. Its silence makes the others elect one that can.
+            return Err(self.link.timeout(action, option.soft_ttl()));
+        }
         let (sent_at, prev) = (Types::<R>::now(), request.prev_log_id);
         let body = wire::encode_append(Some(ElectKind::Heartbeat), &request, &[], false);
         let call = self.link.call(Topic::Elect, action, body, ttl);

@@ -16,7 +16,7 @@
 //! - A new leader's first entry is blank and takes a height.
 
 use crate::entry::{ENTRY_BYTES_MAX, ENTRY_HEAD_BYTES, Entry, Proposal};
-use crate::log::{Log, LogParts, LogReader, WriteMode, WriterHandle};
+use crate::log::{Log, LogParts, LogReader, LogTasks, WriteMode};
 use crate::network::RpcError;
 use crate::network::{Network, Server};
 use crate::participation::Participation;
@@ -245,7 +245,7 @@ struct Inner<R: AsyncRuntime> {
     allows_campaigns: Mutex<bool>,
     /// Resolves once the state machine has been dropped and has released its files.
     machine_dropped: Mutex<Option<oneshot::Receiver<()>>>,
-    writer: Mutex<Option<WriterHandle<R>>>,
+    log_tasks: Mutex<Option<LogTasks<R>>>,
     /// The dedicated Raft thread, if there is one.
     thread: Mutex<Option<JoinHandle<()>>>,
     /// Stops the dedicated Raft thread, if there is one.
@@ -276,13 +276,19 @@ impl<R: AsyncRuntime> RaftNode<R> {
             Log::<R>::open(id, log, Some(&genesis), signer.clone(), config.write_mode)
                 .map_err(start_error)?;
         let reader = log.reader();
-        let writer = Mutex::new(log.take_writer());
+        let log_tasks = Mutex::new(log.take_tasks());
         let (machine, machine_dropped) =
             StateMachine::new(&reader, history, applied, sink).map_err(start_error)?;
         let machine_dropped = Mutex::new(Some(machine_dropped));
         let append_timeout = Duration::from_millis(config.append_timeout_ms);
-        let network =
-            Network { id, bus, log: reader.clone(), append_timeout, runtime: PhantomData };
+        let network = Network {
+            id,
+            bus,
+            log: reader.clone(),
+            signer: signer.clone(),
+            append_timeout,
+            runtime: PhantomData,
+        };
         let raft = Raft::new(u64::from(id), Arc::new(to_openraft), network, log, machine);
         let raft = raft.await.map_err(start_error)?;
         let (log, hold_max) = (reader.clone(), append_timeout / 2);
@@ -311,7 +317,7 @@ impl<R: AsyncRuntime> RaftNode<R> {
             state,
             allows_campaigns: Mutex::new(true),
             machine_dropped,
-            writer,
+            log_tasks,
             thread: Mutex::new(None),
             shutdown: end,
         };
@@ -570,9 +576,9 @@ impl<R: AsyncRuntime> RaftNode<R> {
             let _ = machine_dropped.await;
         }
         drop(self.inner.shutdown.lock().take());
-        let writer = self.inner.writer.lock().take();
-        if let Some(writer) = writer {
-            writer.join().await;
+        let log_tasks = self.inner.log_tasks.lock().take();
+        if let Some(log_tasks) = log_tasks {
+            log_tasks.join().await;
         }
         let thread = self.inner.thread.lock().take();
         if let Some(thread) = thread {

@@ -30,8 +30,7 @@ pub enum ProposalSignerError {
 /// Signs the entries that this node proposes as leader. Backed by the node's sentinel.
 ///
 /// An error stops Raft, because a leader that cannot sign must not lead, so implementations should
-/// retry for a long time before giving up. Raft sends no heartbeats while a call is pending, so
-/// another node soon takes over.
+/// retry for a long time before giving up, and [say so](Self::is_blocked) meanwhile.
 pub trait ProposalSigner: Send + Sync {
     /// Signs the [`proposal_digest`](kanjo_types::block::proposal_digest) of each request, in
     /// order.
@@ -40,8 +39,8 @@ pub trait ProposalSigner: Send + Sync {
         requests: Vec<ProposalRequest>,
     ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>>;
 
-    /// Returns whether signing is blocked on an unreachable sentinel. Raft stalls during that time,
-    /// so incoming RPCs are rejected immediately instead of queueing up.
+    /// Returns whether signing is blocked on an unreachable sentinel. Raft then sends no heartbeats,
+    /// so that another node takes over, and rejects incoming RPCs instead of queueing them.
     fn is_blocked(&self) -> bool {
         false
     }

@@ -84,9 +84,9 @@ pub struct PeerReport {
     pub is_disk_low: bool,
     /// Whether it is building a snapshot.
     pub builds_snapshot: bool,
-    /// The longest recent wait for a certificate to become durable, and for a flush, in
-    /// milliseconds. A wait that has not ended counts too.
-    pub disk_delays_ms: [u64; 2],
+    /// The longest recent wait for a certificate to become durable, for a flush, and for the
+    /// sentinel, in milliseconds. A wait that has not ended counts too.
+    pub disk_delays_ms: [u64; 3],
     /// The lowest height that is not final on it, if it is a leader that is ready.
     pub leadership: Result<u64, NotReady>,
 }
@@ -105,9 +105,9 @@ pub enum StepDown {
     FutureBlock,
     /// Its log or its certificates are not being written. The followers could still commit its
     /// entries, but it votes at most [`VOTES_AHEAD`](crate::finality::VOTES_AHEAD) heights beyond
-    /// the certificates on its disk, so payments would stall. Or its execution waits for a flush.
-    /// The disks of a quorum are much faster.
-    #[error("its disk has stalled")]
+    /// the certificates on its disk, so payments would stall. Or its execution waits for a flush,
+    /// or its sentinel does not answer. The disks of a quorum are much faster.
+    #[error("its disk has stalled, or its sentinel's has")]
     DiskStalled,
 }
 
@@ -172,6 +172,8 @@ pub struct Observation<'a> {
     pub flushing: Option<u64>,
     /// Whether execution waits for that flush.
     pub waits_for_flush: bool,
+    /// When the signer last finished a step, which even an idle one does every second.
+    pub signing_seen_at: Duration,
     /// Whether entries are on their way over a slow link.
     pub is_transferring: bool,
     /// The time of the newest final block.
@@ -228,8 +230,8 @@ pub struct Watchdog {
     tail: ((u64, Option<u64>, Option<u64>), bool),
     /// The height and time of the last uncommitted block that was examined.
     uncommitted: Option<(u64, u64)>,
-    /// The waits for certificates, and for flushes.
-    disk_delays: [DiskDelay; 2],
+    /// The waits for certificates, for flushes, and for the sentinel.
+    disk_delays: [DiskDelay; 3],
 }
 
 /// Returns whether evidence from `at_ms` still counts.
@@ -370,11 +372,13 @@ impl Watchdog {
     /// Records the disk's progress. Returns whether it has stalled, and a quorum of peers would do
     /// better. Where all disks are equally slow, the next leader would wait as long.
     fn observe_disk(&mut self, seen: &Observation<'_>, now_ms: u64) -> bool {
-        let [certificates, flushes] = &mut self.disk_delays;
+        let [certificates, flushes, signatures] = &mut self.disk_delays;
         let certificate_ms = certificates.observe(seen.unpersisted, now_ms);
         let flush_ms = flushes.observe(seen.flushing, now_ms);
+        let signature_ms = signatures.observe(Some(millis(seen.signing_seen_at)), now_ms);
         self.can_sign = seen.can_sign && certificate_ms <= DISK_STALL_MS;
-        let stalls_ms = [certificate_ms, if seen.waits_for_flush { flush_ms } else { 0 }];
+        let stalls_ms =
+            [certificate_ms, if seen.waits_for_flush { flush_ms } else { 0 }, signature_ms];
         let does_better = |peer: u16| {
             let report = self.report_of(peer, now_ms).filter(|it| it.can_sign);
             let mut delays = stalls_ms.iter().zip(report.iter().flat_map(|it| it.disk_delays_ms));

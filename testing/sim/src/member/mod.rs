@@ -307,7 +307,7 @@ impl Member {
         }
         // To the leader, every other member's disk seems faster than its own.
         let Ok(report) = codec::from_bytes(&answer) else { return answer };
-        codec::to_bytes(&PeerReport { disk_delays_ms: [0; 2], ..report }).into()
+        codec::to_bytes(&PeerReport { disk_delays_ms: [0; 3], ..report }).into()
     }
 
     fn certificates_from(&self, body: &[u8]) -> Result<Bytes, RequestError> {

@@ -219,8 +219,8 @@ impl Member {
     /// Waits for as long as the next write of `writer` takes, or until the member dies.
     pub(super) async fn await_disk(&self, writer: Writer) {
         sleep(self.sim.disk_latency(self.me)).await;
-        let flush_time = *self.sim.flush_time.lock();
-        if writer == Writer::State && !flush_time.is_zero() {
+        let slow = self.sim.flush_time.lock().filter(|(slow, _)| *slow == writer);
+        if let Some((_, flush_time)) = slow {
             sleep(flush_time).await;
         }
         while self.is_alive() && self.sim.hung_writer(self.me) == Some(writer) {

@@ -35,3 +35,10 @@ fn equally_slow_flushes_do_not_change_the_leader() {
     assert!(right.has_kept_leader && right.recorded > 0, "{right:?}");
     assert!(!wrong.has_kept_leader);
 }
+
+#[test]
+fn equally_slow_sentinels_do_not_change_the_leader() {
+    let endured = endure(1, Stress::SlowSentinels, None).unwrap();
+    assert!(endured.has_kept_leader && endured.recorded > endured.refused, "{endured:?}");
+    assert_eq!(endured.unanswered, 0);
+}

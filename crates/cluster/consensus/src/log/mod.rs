@@ -10,11 +10,12 @@
 //! - Writes, including election votes, are performed in submission order.
 //! - An entry is evicted from the cache only after it is durable.
 //! - An entry or vote is acknowledged to Raft only after fsync.
-//! - An entry is signed before it becomes readable.
+//! - An entry is signed before it becomes readable. Raft's readers wait for that.
 //! - Entries queued for writing total at most [`UNFLUSHED_BYTES_MAX`]; beyond that, appends block.
 
 mod cache;
 mod purge;
+mod signing;
 #[cfg(test)]
 mod tests;
 mod voters;
@@ -23,11 +24,10 @@ mod writer;
 pub(crate) use voters::VoterHistory;
 pub use voters::reset_voters;
 pub use writer::WriteMode;
-pub(crate) use writer::WriterHandle;
 
 use crate::entry::{ENTRY_BYTES_MAX, Entry};
 use crate::participation::{HardState, LogPosition};
-use crate::traits::{ProposalRequest, ProposalSigner};
+use crate::traits::ProposalSigner;
 use crate::types::{EntryId, LeaderVote, Types};
 use crate::wire::{append_vote, take_vote};
 use cache::Cache;
@@ -42,15 +42,16 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::vote::RaftLeaderId as _;
 use openraft::{AsyncRuntime, OptionalSend};
 use parking_lot::Mutex;
+use signing::SigningStage;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::spawn_blocking;
-use writer::{Backend, Group, Writer};
+use writer::{Backend, Group, Writer, WriterHandle};
 
 /// Maximum total size of the entries queued for writing.
 pub const UNFLUSHED_BYTES_MAX: usize = 64 << 20;
@@ -78,7 +79,7 @@ pub struct LogParts {
 struct Shared {
     disk: kanjo_store::log::LogReader,
     state: Mutex<State>,
-    /// Notified when the last or the committed entry advances.
+    /// Notified when the last or the committed entry advances, or an append has been signed.
     advanced: Notify,
     /// Whether appends are blocked by a full disk.
     is_disk_full: AtomicBool,
@@ -97,6 +98,8 @@ struct State {
     /// The index after the last entry, durable or not.
     next: u64,
     last: Option<EntryId>,
+    /// The number of Raft's appends that wait for their signatures, and so follow `next`.
+    appends_to_sign: usize,
     vote: Option<LeaderVote>,
     committed: Option<EntryId>,
     /// The index after the last entry that the node has applied.
@@ -209,14 +212,44 @@ impl LogReader {
         self.wait_for(|state| state.committed.filter(|last| Some(*last) > id)).await
     }
 
-    async fn wait_for(&self, find: impl Fn(&State) -> Option<EntryId>) -> EntryId {
+    /// Waits until the entries below `end` that Raft has appended are signed, and so readable.
+    async fn signed_to(&self, end: u64) {
+        self.wait_for(|state| (state.next >= end || state.appends_to_sign == 0).then_some(())).await
+    }
+
+    async fn wait_for<T>(&self, find: impl Fn(&State) -> Option<T>) -> T {
         loop {
             let advanced = self.shared.advanced.notified();
-            if let Some(id) = find(&self.shared.state.lock()) {
-                return id;
+            if let Some(found) = find(&self.shared.state.lock()) {
+                return found;
             }
             advanced.await;
         }
+    }
+
+    /// Makes signed entries readable, and queues them for `writer`. Raft learns of a failure from
+    /// the group's callback.
+    async fn store<R: AsyncRuntime>(&self, group: Group<R>, writer: &Writer<R>) {
+        match self.push(&group.entries) {
+            Ok(()) => writer.append(group).await,
+            Err(error) => group.fail(&error),
+        }
+    }
+
+    fn push(&self, entries: &[Entry]) -> io::Result<()> {
+        let mut state = self.shared.state.lock();
+        for entry in entries {
+            let (found, expected) = (entry.index(), state.next);
+            if found != expected {
+                return Err(io::Error::other(format!("entry {found} where {expected} comes next")));
+            }
+            state.cache.push(entry.clone());
+            state.next = found.saturating_add(1);
+            state.last = Some(entry.id());
+        }
+        drop(state);
+        self.shared.advanced.notify_waiters();
+        Ok(())
     }
 
     /// Records that the node has applied all entries up to and including `index`.
@@ -287,10 +320,12 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
+        self.signed_to(end).await;
         self.entries(start, end, usize::MAX)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.signed_to(start.saturating_add(1).min(end)).await;
         let read = match (self.shared.write_mode, self.uncached_committed_end(start)) {
             // Catch-up read for a lagging replica. On the Raft thread, this disk I/O would delay
             // new blocks.
@@ -323,6 +358,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
+        self.signed_to(end).await;
         let reader = self.clone();
         stream::iter((start..end).map_while(move |index| reader.entry(index).transpose()))
     }
@@ -334,11 +370,25 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
 
 /// The Raft log store; see the [module](self).
 pub(crate) struct Log<R: AsyncRuntime> {
-    id: u16,
     reader: LogReader,
     writer: Writer<R>,
     write_budget: Arc<Semaphore>,
-    signer: Arc<dyn ProposalSigner>,
+    to_sign: mpsc::UnboundedSender<Group<R>>,
+    tasks: Mutex<Option<LogTasks<R>>>,
+}
+
+/// The signing stage and the writer, which end once the log is dropped and their queues are empty.
+pub(crate) struct LogTasks<R: AsyncRuntime> {
+    signing: R::JoinHandle<()>,
+    writer: WriterHandle<R>,
+}
+
+impl<R: AsyncRuntime> LogTasks<R> {
+    /// Waits until the log's files are closed. A panic has been reported where it occurred.
+    pub(crate) async fn join(self) {
+        drop(self.signing.await);
+        self.writer.join().await;
+    }
 }
 
 impl<R: AsyncRuntime> Log<R> {
@@ -365,6 +415,7 @@ impl<R: AsyncRuntime> Log<R> {
             cache: Cache::new(log.next_height()),
             next: log.next_height(),
             last: None,
+            appends_to_sign: 0,
             vote: stored.transpose()?,
             committed: None,
             applied_to: 0,
@@ -393,11 +444,17 @@ impl<R: AsyncRuntime> Log<R> {
         let end = reader.next_index();
         let last = end.checked_sub(1).map(|index| reader.entry(index)).transpose()?.flatten();
         reader.shared.state.lock().last = last.map(|entry| entry.id());
-        let writer = Writer::start(backend, write_mode)?;
-        let write_budget = Arc::new(Semaphore::new(UNFLUSHED_BYTES_MAX));
         let (slot, stored) = open("voters.slot")?;
         let history = VoterHistory::open(slot, stored)?;
-        Ok((Self { id, reader, writer, write_budget, signer }, history))
+        let (writer, handle) = Writer::start(backend, write_mode)?;
+        let (to_sign, appends) = mpsc::unbounded_channel();
+        let stage = SigningStage { id, reader: reader.clone(), writer: writer.clone(), signer };
+        let tasks = LogTasks { signing: R::spawn(stage.run(appends)), writer: handle };
+        let write_budget = Arc::new(Semaphore::new(UNFLUSHED_BYTES_MAX));
+        Ok((
+            Self { reader, writer, write_budget, to_sign, tasks: Mutex::new(Some(tasks)) },
+            history,
+        ))
     }
 
     /// Returns a reader for use on other threads.
@@ -405,32 +462,14 @@ impl<R: AsyncRuntime> Log<R> {
         self.reader.clone()
     }
 
-    /// Takes the writer's handle. Join it before the log's directory is reopened.
-    pub(crate) fn take_writer(&mut self) -> Option<WriterHandle<R>> {
-        self.writer.handle.get_mut().take()
+    /// Takes the log's tasks. Join them before the log's directory is reopened.
+    pub(crate) fn take_tasks(&mut self) -> Option<LogTasks<R>> {
+        self.tasks.get_mut().take()
     }
 
-    /// Obtains the sentinel's signature for the unsigned entries, which are this leader's new ones.
-    async fn sign(&self, entries: &mut [Entry]) -> io::Result<()> {
-        let unsigned = |entry: &&Entry| entry.signature().is_none();
-        let request = |entry: &Entry| ProposalRequest {
-            term: entry.term(),
-            height: entry.index(),
-            content: entry.digest(),
-        };
-        let requests: Vec<_> = entries.iter().filter(unsigned).map(request).collect();
-        if requests.is_empty() {
-            return Ok(());
-        }
-        let requested = requests.len();
-        let signatures = self.signer.sign(requests).await.map_err(io::Error::other)?;
-        if signatures.len() != requested {
-            let found = signatures.len();
-            return Err(io::Error::other(format!("{found} signatures for {requested} proposals")));
-        }
-        let new = entries.iter_mut().filter(|entry| entry.signature().is_none());
-        new.zip(signatures).for_each(|(entry, signature)| entry.sign(self.id, signature));
-        Ok(())
+    /// Waits until the writer has all earlier appends, so that the next write follows them.
+    async fn finish_signing(&self) {
+        self.reader.signed_to(u64::MAX).await;
     }
 }
 
@@ -468,6 +507,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<Types<R>>> {
+        self.finish_signing().await;
         let state = self.reader.shared.state.lock();
         Ok(LogState { last_purged_log_id: state.purged, last_log_id: state.last })
     }
@@ -479,6 +519,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
     async fn save_vote(&mut self, vote: &LeaderVote) -> io::Result<()> {
         let mut bytes = Vec::new();
         append_vote(vote, &mut bytes);
+        self.finish_signing().await;
         self.writer.vote(bytes).await?;
         self.reader.shared.state.lock().vote = Some(*vote);
         Ok(())
@@ -500,32 +541,23 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for Log<R> {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut entries: Vec<Entry> = entries.into_iter().collect();
-        self.sign(&mut entries).await?;
-        let bytes: usize = entries.iter().map(|entry| entry.stored().len()).sum();
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        let bytes: usize = entries.iter().map(Entry::size).sum();
         let permits: u32 =
             narrow(bytes.min(UNFLUSHED_BYTES_MAX), "the write budget is below 4 GiB");
-        let write_budget = self.write_budget.clone().acquire_many_owned(permits).await;
-        let write_budget = write_budget.map_err(io::Error::other)?;
-        {
-            let mut state = self.reader.shared.state.lock();
-            for entry in &entries {
-                let expected = state.next;
-                let found = entry.index();
-                if found != expected {
-                    let text = format!("entry {found} where {expected} comes next");
-                    return Err(io::Error::other(text));
-                }
-                state.cache.push(entry.clone());
-                state.next = found.saturating_add(1);
-                state.last = Some(entry.id());
-            }
+        let permit = self.write_budget.clone().acquire_many_owned(permits).await;
+        let group = Group { entries, callback, permit: permit.map_err(io::Error::other)? };
+        if group.entries.iter().all(|entry| entry.signature().is_some()) {
+            self.finish_signing().await;
+            self.reader.store(group, &self.writer).await;
+            return Ok(());
         }
-        self.reader.shared.advanced.notify_waiters();
-        self.writer.append(Group { entries, callback, permit: write_budget }).await
+        self.reader.shared.state.lock().appends_to_sign += 1;
+        self.to_sign.send(group).map_err(|_| io::Error::other("the signing stage has stopped"))
     }
 
     async fn truncate_after(&mut self, last: Option<EntryId>) -> io::Result<()> {
+        self.finish_signing().await;
         let next = last.map_or(0, |id| id.index.saturating_add(1));
         let before = match last {
             Some(id) => self.reader.entry(id.index)?.map(|entry| entry.id()),

@@ -9,7 +9,7 @@
 use super::*;
 use crate::entry::Content;
 use crate::state_machine::StateMachine;
-use crate::traits::{CommittedEntry, ProposalSignerError, Sink};
+use crate::traits::{CommittedEntry, ProposalRequest, ProposalSignerError, Sink};
 use crate::types::{StoredVoters, entry_id};
 use futures_util::{FutureExt, StreamExt};
 use kanjo_store::faults::FaultyDisk;
@@ -329,7 +329,7 @@ fn a_log_of_another_genesis_is_refused() {
         SimRuntime::with_seed(1).block_on(async {
             let (mut log, _) =
                 Log::<SimRuntime>::open(0, parts, Some(&genesis), signer, WriteMode::Task)?;
-            let writer = log.take_writer().unwrap();
+            let writer = log.take_tasks().unwrap();
             drop(log);
             writer.join().await;
             io::Result::Ok(())

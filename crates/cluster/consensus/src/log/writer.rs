@@ -8,7 +8,6 @@ use kanjo_store::log::{AppendError, BlockLog};
 use kanjo_store::slots::SlotFile;
 use openraft::AsyncRuntime;
 use openraft::storage::IOFlushed;
-use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -39,6 +38,13 @@ pub(super) struct Group<R: AsyncRuntime> {
     pub(super) callback: IOFlushed<Types<R>>,
     /// The entries' share of the write queue's byte budget.
     pub(super) permit: OwnedSemaphorePermit,
+}
+
+impl<R: AsyncRuntime> Group<R> {
+    /// Reports that the entries will not be written, which stops Raft.
+    pub(super) fn fail(self, error: &io::Error) {
+        self.callback.io_completed(Err(io::Error::other(error.to_string())));
+    }
 }
 
 /// A request to the writer.
@@ -84,14 +90,14 @@ impl Backend {
 }
 
 /// The writer's thread or task, which ends once the log is dropped and its queue is written.
-pub(crate) enum WriterHandle<R: AsyncRuntime> {
+pub(super) enum WriterHandle<R: AsyncRuntime> {
     Thread(std::thread::JoinHandle<()>),
     Task(R::JoinHandle<()>),
 }
 
 impl<R: AsyncRuntime> WriterHandle<R> {
-    /// Waits until the writer has closed its files. A panic has been reported where it occurred.
-    pub(crate) async fn join(self) {
+    /// Waits until the writer has closed its files.
+    pub(super) async fn join(self) {
         match self {
             Self::Thread(thread) => drop(thread.join()),
             Self::Task(task) => drop(task.await),
@@ -102,7 +108,12 @@ impl<R: AsyncRuntime> WriterHandle<R> {
 /// The sending end of the writer's queue.
 pub(super) struct Writer<R: AsyncRuntime> {
     commands: Sender<Command<R>>,
-    pub(super) handle: Mutex<Option<WriterHandle<R>>>,
+}
+
+impl<R: AsyncRuntime> Clone for Writer<R> {
+    fn clone(&self) -> Self {
+        Self { commands: self.commands.clone() }
+    }
 }
 
 fn stopped() -> io::Error {
@@ -110,7 +121,10 @@ fn stopped() -> io::Error {
 }
 
 impl<R: AsyncRuntime> Writer<R> {
-    pub(super) fn start(backend: Backend, write_mode: WriteMode) -> io::Result<Self> {
+    pub(super) fn start(
+        backend: Backend,
+        write_mode: WriteMode,
+    ) -> io::Result<(Self, WriterHandle<R>)> {
         let (commands, received) = mpsc::channel(COMMANDS_MAX);
         let work = run(backend, received);
         let handle = match write_mode {
@@ -122,12 +136,15 @@ impl<R: AsyncRuntime> Writer<R> {
             }
             WriteMode::Task => WriterHandle::Task(R::spawn(work)),
         };
-        Ok(Self { commands, handle: Mutex::new(Some(handle)) })
+        Ok((Self { commands }, handle))
     }
 
     /// Submits an append. The group's callback fires once it is durable.
-    pub(super) async fn append(&mut self, group: Group<R>) -> io::Result<()> {
-        self.commands.send(Command::Append(group)).await.map_err(|_| stopped())
+    pub(super) async fn append(&self, group: Group<R>) {
+        match self.commands.reserve().await {
+            Ok(slot) => slot.send(Command::Append(group)),
+            Err(_) => group.fail(&stopped()),
+        }
     }
 
     /// Removes all entries after the given index, or all entries if it is `None`.

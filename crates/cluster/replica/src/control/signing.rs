@@ -328,8 +328,8 @@ fn is_transient(error: &SignerError) -> bool {
 }
 
 /// Signs log entries for Raft through the sentinel. While the sentinel is unavailable, signing
-/// blocks and so does Raft; without heartbeats, the other members elect a new leader. When the
-/// sentinel returns, Raft resumes and learns who leads.
+/// blocks and Raft sends no heartbeats, so the other members elect a new leader. When the sentinel
+/// returns, Raft resumes and learns who leads.
 ///
 /// The host is held weakly because it owns Raft, which owns this signer. A strong cycle would keep
 /// it in memory, and the log open, after the node has stopped.

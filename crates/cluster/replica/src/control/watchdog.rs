@@ -87,6 +87,7 @@ impl<H: Host> WatchdogTask<H> {
             unpersisted: self.unpersisted(tip),
             flushing: storage.is_flushing().then(|| storage.store().height().unwrap_or(0)),
             waits_for_flush: storage.is_saturated(),
+            signing_seen_at,
             is_transferring: host.bus().is_transferring_entries(),
             last_block_ms,
             has_uncommitted: state.uncommitted_for().is_some(),

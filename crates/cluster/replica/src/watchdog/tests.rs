@@ -18,7 +18,9 @@ struct Member {
     /// The flush that execution waits for.
     flushing: Option<u64>,
     is_transferring: bool,
-    peer_delays_ms: [u64; 2],
+    /// The time since which the sentinel has not answered.
+    sentinel_hangs_since_ms: Option<u64>,
+    peer_delays_ms: [u64; 3],
     /// The peers that are running.
     up: Vec<u16>,
     /// The peers' clock error, signing ability and leadership; `None` while they are silent.
@@ -49,7 +51,8 @@ impl Member {
             unpersisted: None,
             flushing: None,
             is_transferring: false,
-            peer_delays_ms: [0; 2],
+            sentinel_hangs_since_ms: None,
+            peer_delays_ms: [0; 3],
             up: vec![1],
             peers: Some((0, true, Ok(10))),
         }
@@ -89,6 +92,9 @@ impl Member {
                 unpersisted: self.unpersisted,
                 flushing: self.flushing,
                 waits_for_flush: self.flushing.is_some(),
+                signing_seen_at: Duration::from_millis(
+                    self.sentinel_hangs_since_ms.unwrap_or(self.now_ms),
+                ),
                 is_transferring: self.is_transferring,
                 last_block_ms: 0,
                 has_uncommitted: false,
@@ -192,13 +198,24 @@ fn a_leader_whose_disk_stalls_steps_down_if_the_others_can_go_on() {
 #[test]
 fn a_leader_waits_for_its_flush_unless_the_others_flush_much_faster() {
     let mut member = Member::new(Role::Leader);
-    (member.up, member.peer_delays_ms, member.flushing) = (vec![1, 2], [0, 4_000], Some(1));
+    (member.up, member.peer_delays_ms, member.flushing) = (vec![1, 2], [0, 4_000, 0], Some(1));
     assert_eq!(member.run(12_000), CARRY_ON);
     assert!(member.watchdog.report(&member.clock, 0).can_sign, "backpressure is not failure");
     assert_eq!(member.run(200).step_down, Some(StepDown::DiskStalled));
     member.flushing = Some(2);
     assert_eq!(member.run(100), CARRY_ON);
-    assert_eq!(member.watchdog.report(&member.clock, 0).disk_delays_ms, [0, 12_200]);
+    assert_eq!(member.watchdog.report(&member.clock, 0).disk_delays_ms, [0, 12_200, 100]);
+}
+
+#[test]
+fn a_leader_waits_for_its_sentinel_unless_the_others_sign_much_faster() {
+    let mut member = Member::new(Role::Leader);
+    (member.up, member.peer_delays_ms) = (vec![1, 2], [0, 0, 1_000]);
+    member.sentinel_hangs_since_ms = Some(0);
+    assert_eq!(member.run(3_000), CARRY_ON);
+    assert_eq!(member.run(200).step_down, Some(StepDown::DiskStalled));
+    member.peer_delays_ms = [0, 0, 2_000];
+    assert_eq!(member.run(100), CARRY_ON);
 }
 
 #[test]
