@@ -67,8 +67,9 @@ impl Process {
         let options = LogOptions { segment_bytes: FILE_BYTES, first_height };
         let open = |dir: &Path| BlockLog::open(disk.clone(), dir, id, options).ok().map(|it| it.0);
         let intact = open(&log_path(data)).zip(open(&certificates_path(data)));
-        let intact =
-            intact.filter(|(entries, signed)| entries.next_height() >= signed.next_height());
+        let intact = intact.filter(|(entries, signed)| {
+            (entries.reader().first_held()..=entries.next_height()).contains(&signed.next_height())
+        });
         let is_salvaged = intact.is_none();
         let has_loss = std::cell::Cell::new(false);
         let mut record_loss = || {

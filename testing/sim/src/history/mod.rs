@@ -382,6 +382,10 @@ impl World {
         let (serving, stored) = (network.serving.clone(), network.stored.clone());
         drop(network);
         let (retained, reader) = (self.retained().0, self.any_member());
+        let is_behind = |number: &&u16| stored.get(number).is_none_or(|it| it.end() < retained.end);
+        if let Some(number) = serving.keys().find(is_behind) {
+            return Err(format!("member {number} does not catch up").into());
+        }
         for (height, block) in retained.clone().zip(self.chain.at(retained)) {
             let mut copies = 0;
             for (number, history) in &serving {

@@ -47,7 +47,8 @@ pub fn open_logs(
     // they can be fetched or signed again.
     let certificates = open(&certificates_path(data), &mut || Ok(()))?;
     let Some((entries, certificates)) = entries.zip(certificates) else { return Ok(None) };
-    let end = certificates.next_height().max(final_below);
+    // Only final blocks are pruned, and Raft could never write those heights again.
+    let end = certificates.next_height().max(final_below).max(entries.reader().first_held());
     if entries.next_height() < end {
         record_loss()?;
     }
