@@ -68,7 +68,11 @@ fn check_changes(
         Some(format!("{} {}", voter.certificate.name, obstacle(number)?))
     };
     let voters: Vec<String> = after.voters().filter_map(describe).collect();
-    Err(RefusalError::new(Refusal::TooFewVoters, format!("voters: {}", voters.join("; "))))
+    // If no quorum is known to be up even now, as just after a start, the change is not to blame,
+    // and the client should try again.
+    let is_up = before.is_quorum(|number| live.contains_key(&number));
+    let refusal = if is_up { Refusal::TooFewVoters } else { Refusal::NoLeader };
+    Err(RefusalError::new(refusal, format!("voters: {}", voters.join("; "))))
 }
 
 #[cfg(test)]
@@ -90,6 +94,20 @@ mod tests {
         let operations = changes.map(|change| Operation::ChangeMembership { change });
         let live = || Some((0..3).map(|number| (number, Some(running))).collect());
         assert!(check_changes(&operations, &membership, membership.rules, live).is_err());
+    }
+
+    #[test]
+    fn the_refusal_is_temporary_while_no_quorum_is_known_to_be_up() {
+        let membership = Membership::from_genesis(&genesis(&[MemberKind::Executor; 3]));
+        let floor = Some(Quorum { signers: 3, executors: 3 });
+        let change = MembershipChange::SetFloor { floor, reason: "all".to_owned() };
+        let operations = [Operation::ChangeMembership { change }];
+        let is_temporary = [1, 2].map(|up| {
+            let live = || Some((0..up).map(|number| (number, None)).collect());
+            let checked = check_changes(&operations, &membership, membership.rules, live);
+            checked.unwrap_err().refusal.is_temporary()
+        });
+        assert_eq!(is_temporary, [true, false]);
     }
 
     #[test]
