@@ -5,14 +5,16 @@
 //!   If it is in `dirty` and `frozen`, the first is newer.
 //! - An entry that is in none of the three equals the store's.
 //! - Every change first empties `loaded`, so that holds nothing stale.
+//! - Each key in `anchors` has a value in memory.
 
 use crate::space::Space;
 use crate::storage::{Flush, Pool, Prefetch, SHARE_UNIT, Shard, Source, encode};
-use crate::store::{Pair, Read, Sink, StoreError};
+use crate::store::{Pair, Read, Search, Sink, StoreError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use elsa::sync::FrozenMap;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::hint::black_box;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -149,6 +151,14 @@ pub struct Cache<const N: usize, V: Value> {
     /// What was read under shared access, by the key that was asked for.
     loaded: FrozenMap<[u8; N], Box<Entry<N, V>>>,
     has_loaded: AtomicBool,
+    /// The keys that an [ordered map](crate::OrderedMap) finds as the predecessors of others.
+    pub(crate) anchors: BTreeSet<[u8; N]>,
+    /// The number of keys that have a value in memory.
+    pub(crate) values: u64,
+    /// Whether entries are written once and seldom read again; see [`Cache::transient`].
+    is_transient: bool,
+    /// Whether an entry has had to be evicted.
+    has_evicted: bool,
     /// The latest expiry of a value that may be in the store but not in memory.
     uncached_until_ms: Option<u64>,
     /// The time of the last flush, if `clean` may hold values that had expired by then.
@@ -176,6 +186,10 @@ impl<const N: usize, V: Value> Cache<N, V> {
             frozen: None,
             clean: HashTable::new(),
             loaded: FrozenMap::new(),
+            anchors: BTreeSet::new(),
+            values: 0,
+            is_transient: false,
+            has_evicted: false,
             uncached_until_ms: stored_until_ms,
             purge_before_ms: None,
             has_expiring_values: false,
@@ -186,6 +200,15 @@ impl<const N: usize, V: Value> Cache<N, V> {
             hand: 0,
             credit: 0,
         }
+    }
+
+    /// Marks the entries as ones that are written once and seldom read again, such as ids. Having
+    /// all of them in memory saves the read of each new key, but having some saves nothing. So from
+    /// the first eviction on, they are dropped when they are flushed, and displace nothing else.
+    #[must_use]
+    pub fn transient(mut self) -> Self {
+        self.is_transient = true;
+        self
     }
 
     /// Returns the entry in memory, without counting that as a use.
@@ -265,7 +288,7 @@ impl<const N: usize, V: Value> Cache<N, V> {
     }
 
     fn request(&self, key: &[u8; N]) -> Read {
-        Read { key: self.space.key(key), or_below: false }
+        Read { key: self.space.key(key), search: Search::Exact }
     }
 
     fn take_result(&self, key: &[u8; N], found: Option<Pair>) -> Option<&V> {
@@ -335,19 +358,22 @@ impl<const N: usize, V: Value> Cache<N, V> {
         self.pool.account.dirty_bytes.fetch_add(self.dirty_bytes.wrapping_sub(dirty), Relaxed);
     }
 
-    /// Files what was read under shared access, and calls `filed` with each key that is new.
+    /// Files what was read under shared access.
     #[inline]
-    pub(crate) fn settle(&mut self, mut filed: impl FnMut([u8; N])) {
+    pub(crate) fn settle(&mut self) {
         if !std::mem::take(self.has_loaded.get_mut()) {
             return;
         }
-        for entry in std::mem::take(self.loaded.as_mut()).into_values() {
+        for (asked, entry) in std::mem::take(self.loaded.as_mut()) {
             self.bytes += entry.bytes();
             self.reported.0 += entry.bytes();
+            if asked != entry.key {
+                self.anchors.insert(entry.key);
+            }
             if self.peek(&entry.key).is_some() {
                 self.account((entry.bytes(), 0), (0, 0));
             } else {
-                filed(entry.key);
+                self.values += u64::from(entry.value.is_some());
                 insert(&self.pool, &mut self.clean, *entry);
             }
         }
@@ -379,16 +405,18 @@ impl<const N: usize, V: Value> Cache<N, V> {
     /// Sets or removes the value of `key`. It does not read the store.
     #[inline]
     pub fn set(&mut self, key: &[u8; N], value: Option<V>) {
-        self.settle(|_| {});
+        self.settle();
         self.has_expiring_values |= value.as_ref().is_some_and(|it| it.expires_ms() < u64::MAX);
-        self.change(key, |old| *old = value);
+        self.values += u64::from(value.is_some());
+        let old = self.change(key, |old| std::mem::replace(old, value));
+        self.values -= u64::from(old.is_some());
     }
 
     /// Changes the value of a key that must have one; see [`Cache::existing`].
     #[inline]
     pub fn update<T>(&mut self, key: &[u8; N], update: impl FnOnce(&mut V) -> T) -> T {
         self.existing(key);
-        self.settle(|_| {});
+        self.settle();
         self.update_cached(key, update)
     }
 
@@ -413,6 +441,8 @@ impl<const N: usize, V: Value> Cache<N, V> {
             let is_replaced = self.dirty.find(hash, |it| it.key == entry.key).is_some();
             if is_replaced || (is_written && entry.value.is_none()) {
                 self.account((entry.bytes(), 0), (0, 0));
+            } else if is_written && self.is_transient && self.has_evicted {
+                self.forget(&entry);
             } else if is_written {
                 insert(&self.pool, &mut self.clean, entry);
             } else {
@@ -424,37 +454,22 @@ impl<const N: usize, V: Value> Cache<N, V> {
             (!entries.is_empty()).then(|| Frozen { entries: Arc::new(entries), is_durable });
     }
 
-    /// Works like [`Shard::evict`], and calls `evicted` with each key.
-    pub(crate) fn evict_with(&mut self, share: usize, mut evicted: impl FnMut(&[u8; N])) -> bool {
-        if self.clean.is_empty() {
-            return false;
+    /// Accounts for the newest entry of a key, which has left the memory.
+    fn forget(&mut self, entry: &Entry<N, V>) {
+        self.account((entry.bytes(), 0), (0, 0));
+        if let Some(value) = &entry.value {
+            self.uncached_until_ms = self.uncached_until_ms.max(Some(value.expires_ms()));
+            self.values -= 1;
+            self.anchors.remove(&entry.key);
         }
-        let (buckets, mut freed) = (self.clean.num_buckets(), 0);
-        self.credit += buckets * share;
-        for _ in 0..self.credit / SHARE_UNIT {
-            self.hand = self.hand.wrapping_add(HAND_STEP) % buckets;
-            if let Ok(mut found) = self.clean.get_bucket_entry(self.hand)
-                && !std::mem::take(found.get_mut().is_used.get_mut())
-            {
-                let (entry, _) = found.remove();
-                let expiry = entry.value.as_ref().map(V::expires_ms);
-                self.uncached_until_ms = self.uncached_until_ms.max(expiry);
-                freed += entry.bytes();
-                evicted(&entry.key);
-            }
-        }
-        self.credit %= SHARE_UNIT;
-        self.release(freed);
-        self.report();
-        !self.clean.is_empty()
     }
 
-    /// Accounts for entries that have left `clean`.
-    fn release(&mut self, bytes: usize) {
-        self.account((bytes, 0), (0, 0));
+    /// Releases the memory of entries that have left `clean`.
+    fn shrink(&mut self) {
         if self.clean.len() < self.clean.num_buckets() / 4 {
             self.clean.shrink_to_fit(|entry| self.pool.hash(&entry.key));
         }
+        self.report();
     }
 }
 
@@ -465,6 +480,7 @@ fn insert<const N: usize, V>(pool: &Pool, entries: &mut Entries<N, V>, entry: En
 
 impl<const N: usize, V: Value> Shard for Cache<N, V> {
     fn freeze(&mut self, flush: &mut Flush) {
+        self.settle();
         self.thaw(&mut { usize::MAX });
         self.purge_before_ms = self.has_expiring_values.then(|| flush.time_ms());
         if !self.dirty.is_empty() {
@@ -477,7 +493,7 @@ impl<const N: usize, V: Value> Shard for Cache<N, V> {
     }
 
     fn upkeep(&mut self, entries: &mut usize) -> bool {
-        self.settle(|_| {});
+        self.settle();
         if let Some(frozen) = &self.frozen {
             if !frozen.is_durable.load(Acquire) {
                 return false;
@@ -487,19 +503,36 @@ impl<const N: usize, V: Value> Shard for Cache<N, V> {
         if let Some(time_ms) = self.purge_before_ms.take_if(|_| *entries > 0) {
             // Inspecting an entry is several times faster than moving it.
             *entries = entries.saturating_sub(self.clean.len() / 8);
-            let expired = self.clean.extract_if(|entry| entry.has_expired(time_ms));
-            let freed = expired.map(|entry| entry.bytes()).sum();
-            // The flush's block may be rolled back, and these values count in an earlier one.
-            self.uncached_until_ms = self.uncached_until_ms.max(time_ms.checked_sub(1));
-            self.release(freed);
-            self.report();
+            let mut clean = std::mem::take(&mut self.clean);
+            // A block may be rolled back, and these values count in an earlier one. So they are
+            // forgotten like any other.
+            clean.extract_if(|it| it.has_expired(time_ms)).for_each(|it| self.forget(&it));
+            self.clean = clean;
+            self.shrink();
         }
         self.frozen.is_some() || self.purge_before_ms.is_some()
     }
 
     fn evict(&mut self, share: usize) -> bool {
-        self.settle(|_| {});
-        self.evict_with(share, |_| {})
+        self.settle();
+        if self.clean.is_empty() {
+            return false;
+        }
+        let buckets = self.clean.num_buckets();
+        self.credit += buckets * share;
+        for _ in 0..self.credit / SHARE_UNIT {
+            self.hand = self.hand.wrapping_add(HAND_STEP) % buckets;
+            if let Ok(mut found) = self.clean.get_bucket_entry(self.hand)
+                && !std::mem::take(found.get_mut().is_used.get_mut())
+            {
+                let (entry, _) = found.remove();
+                self.has_evicted = true;
+                self.forget(&entry);
+            }
+        }
+        self.credit %= SHARE_UNIT;
+        self.shrink();
+        !self.clean.is_empty()
     }
 }
 

@@ -14,7 +14,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `store`, `space` | the interface of a store, and the layout of its keys |
+//! | `space` | the layout of a store's keys |
+//! | `store` | the interface of a store |
 //! | `memory` | a store in memory, for the simulator and for tests |
 //! | `storage` | a store with the budgets of its caches; flushes and prefetches |
 //! | `cache` | a cached map |
@@ -37,9 +38,9 @@ mod store;
 pub use cache::{Cache, Expiring, Value};
 pub use memory::MemoryStore;
 pub use ordered::{Head, Link, OrderedMap};
-pub use space::{Kind, Space, has_expired};
+pub use space::{Kind, Part, Space, has_expired};
 pub use storage::{Budget, Flush, Pool, Prefetch, Shard, Storage, Usage, Visitor};
-pub use store::{Mark, Pair, Read, Sink, StateStore, StoreError};
+pub use store::{Mark, Pair, Read, Search, Sink, StateStore, StoreError};
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,6 @@
 //! A [`StateStore`] in memory, into which the simulator and tests can inject faults.
 
-use crate::space::has_expired;
+use crate::space::{Part, has_expired};
 use crate::store::{Mark, Pair, Sink, StateStore, StoreError};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use std::ops::Bound;
 struct Contents {
     entries: BTreeMap<Vec<u8>, Vec<u8>>,
     height: Option<u64>,
+    reach: Option<u64>,
     is_damaged: bool,
     is_full: bool,
 }
@@ -82,6 +83,7 @@ impl StateStore for MemoryStore {
 
     fn write(
         &self,
+        part: Part,
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -101,7 +103,8 @@ impl StateStore for MemoryStore {
                 None => contents.entries.remove(&key),
             };
         }
-        if let Some(Mark { height, time_ms }) = mark {
+        contents.reach = contents.reach.max(mark.map(|mark| mark.height));
+        if let Some(Mark { height, time_ms }) = mark.filter(|_| part == Part::Rows) {
             contents.height = Some(height);
             contents.entries.retain(|key, value| !has_expired(key, value, time_ms));
         }
@@ -110,6 +113,10 @@ impl StateStore for MemoryStore {
 
     fn height(&self) -> Option<u64> {
         self.0.read().height
+    }
+
+    fn reach(&self) -> Option<u64> {
+        self.0.read().reach
     }
 
     fn clear(&self) -> Result<(), StoreError> {

@@ -3,18 +3,21 @@
 //! The links make the cache self-sufficient: a cached entry with `key < x < next` shows that `x` is
 //! absent, whatever else is cached. They also check the store, whose answer must be such an entry.
 //!
+//! Only the *anchors* among the cached keys are kept in order: those whose links were changed here,
+//! and those that were read as the predecessor of another key. A row that is merely read and
+//! updated, such as a balance, thus costs no more than an entry of a hash table.
+//!
 //! # Invariants
-//! - `keys` holds exactly the keys of the values in memory.
-//! - If no cached entry covers a key, the one that does is unchanged since the last durable flush.
-//!   The store therefore has it, and has no other key between the two.
+//! - A key whose link has changed since the last durable flush is an anchor.
+//! - So if no anchor covers a key, the store has the entry that does, and no other key between the
+//!   two. The cache may have a newer value of that entry.
 
 use crate::cache::{Cache, Entry, Value};
 use crate::space::Space;
 use crate::storage::{Flush, Pool, Prefetch, Shard};
-use crate::store::{Pair, Read};
+use crate::store::{Pair, Read, Search};
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 /// The size of one read of a scan, in bytes.
 const SCAN_BYTES: usize = 64 << 10;
@@ -36,7 +39,7 @@ struct Node<const N: usize, V> {
 
 impl<const N: usize, V: Value> Value for Node<N, V> {
     fn heap_bytes(&self) -> usize {
-        // The nodes of `keys` are about two thirds full.
+        // It may be an anchor, and the nodes of that tree are about two thirds full.
         self.value.heap_bytes() + N * 7 / 4
     }
 
@@ -71,7 +74,6 @@ impl<'a, const N: usize, V> Link<'a, N, V> {
 /// A [`Cache`] that also finds the neighbours of a key.
 pub struct OrderedMap<const N: usize, V: Value> {
     cache: Cache<N, Box<Node<N, V>>>,
-    keys: BTreeSet<[u8; N]>,
     head: Head<N>,
 }
 
@@ -79,7 +81,13 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
     /// Opens the map in `space`.
     #[must_use]
     pub fn new(pool: &Pool, space: Space, head: Head<N>) -> Self {
-        Self { cache: Cache::new(pool, space, Some(u64::MAX)), keys: BTreeSet::new(), head }
+        Self { cache: Cache::new(pool, space, Some(u64::MAX)), head }
+    }
+
+    /// See [`Cache::transient`].
+    #[must_use]
+    pub fn transient(self) -> Self {
+        Self { cache: self.cache.transient(), ..self }
     }
 
     /// Returns the head, which must be written in the same flush as the entries.
@@ -91,7 +99,7 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
     /// Returns whether all entries are in memory.
     #[must_use]
     pub fn is_resident(&self) -> bool {
-        self.keys.len() as u64 == self.head.len
+        self.cache.values == self.head.len
     }
 
     /// See [`Cache::warm`].
@@ -99,16 +107,23 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         Cache::warm(keys.map(|(map, key)| (&map.cache, key)));
     }
 
-    /// Returns the result of [`Self::floor`] if that is known without the store.
+    /// Returns the entry that was read, or its newer version.
+    fn newest<'a>(&'a self, read: &'a Entry<N, Box<Node<N, V>>>) -> Link<'a, N, V> {
+        Link::of(self.cache.find(&read.key).unwrap_or(read)).unwrap_or_else(|| self.cache.lost())
+    }
+
+    /// Returns the result of [`Self::floor`] for a key without a value in memory, if that is known
+    /// without the store.
     fn known_floor(&self, key: &[u8; N]) -> Option<Option<Link<'_, N, V>>> {
         if self.head.first.is_none_or(|first| *key < first) {
             return Some(None);
         }
-        let cached = || {
-            let below = self.cache.find(self.keys.range(..=*key).next_back()?)?;
-            Link::of(below).filter(|link| link.covers(key))
+        let anchor = || {
+            let below = self.cache.anchors.range(..=*key).next_back()?;
+            Link::of(self.cache.peek(below)?).filter(|link| link.covers(key))?;
+            Link::of(self.cache.find(below)?)
         };
-        self.cache.recall(key).and_then(Link::of).or_else(cached).map(Some)
+        self.cache.recall(key).map(|read| self.newest(read)).or_else(anchor).map(Some)
     }
 
     /// Returns the result of [`Self::get`] if that is known without the store.
@@ -121,8 +136,8 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         }
     }
 
-    fn request(&self, key: &[u8; N]) -> Read {
-        Read { key: self.cache.space.key(key), or_below: true }
+    fn request(&self, key: &[u8; N], search: Search) -> Read {
+        Read { key: self.cache.space.key(key), search }
     }
 
     fn take_result(&self, key: &[u8; N], found: Option<Pair>) -> Link<'_, N, V> {
@@ -133,13 +148,13 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         let covers =
             |entry: &_| Link::of(entry).is_some_and(|link: Link<'_, N, V>| link.covers(key));
         let entry = found.and_then(decode).filter(|entry| covers(entry));
-        let link = entry.and_then(|entry| Link::of(self.cache.remember(key, entry)));
-        link.unwrap_or_else(|| self.cache.lost())
+        self.newest(self.cache.remember(key, entry.unwrap_or_else(|| self.cache.lost())))
     }
 
     #[cold]
     fn load(&self, key: &[u8; N]) -> Link<'_, N, V> {
-        self.take_result(key, self.cache.pool.storage.read(1, |it| it.read(&self.request(key))))
+        let request = self.request(key, Search::OrBelow);
+        self.take_result(key, self.cache.pool.storage.read(1, |it| it.read(&request)))
     }
 
     /// Returns the entry with `key`.
@@ -150,7 +165,8 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
 
     /// Returns the entry with the greatest key at or below `key`.
     pub fn floor(&self, key: &[u8; N]) -> Option<Link<'_, N, V>> {
-        self.known_floor(key).unwrap_or_else(|| Some(self.load(key)))
+        let own = self.cache.find(key).and_then(Link::of);
+        own.or_else(|| self.known_floor(key).unwrap_or_else(|| Some(self.load(key))))
     }
 
     /// Returns the entry of a key that must have one, for example because a link names it.
@@ -205,20 +221,27 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         })
     }
 
-    /// Names `key` to a [`Prefetch`], for a look-up or an insertion.
+    /// Names `key` to a [`Prefetch`] for a look-up, and returns its result once that is known.
     #[inline]
-    pub fn prefetch(&self, key: &[u8; N], prefetch: &mut Prefetch) {
-        if !self.is_resident()
-            && self.known(key).is_none()
-            && let Some(found) = prefetch.exchange(&self.cache.pool.storage, self.request(key))
+    pub fn prefetch(&self, key: &[u8; N], prefetch: &mut Prefetch) -> Option<Option<&V>> {
+        let found = self.known(key).or_else(|| {
+            let request = self.request(key, Search::OrBelow);
+            let found = prefetch.exchange(&self.cache.pool.storage, request)?;
+            Some(Some(self.take_result(key, found)).filter(|link| link.key == key))
+        });
+        found.map(|link| link.map(|link| link.value))
+    }
+
+    /// Names a key that is probably new to a [`Prefetch`], for its insertion.
+    pub fn prefetch_new(&self, key: &[u8; N], prefetch: &mut Prefetch) {
+        if (self.cache.anchors.len() as u64) < self.head.len
+            && self.cache.find(key).and_then(Link::of).is_none()
+            && self.known_floor(key).is_none()
+            && let request = self.request(key, Search::Below)
+            && let Some(found) = prefetch.exchange(&self.cache.pool.storage, request)
         {
             self.take_result(key, found);
         }
-    }
-
-    #[inline]
-    fn settle(&mut self) {
-        self.cache.settle(|key| _ = self.keys.insert(key));
     }
 
     /// Changes the value of `key`. Returns the result and the next key, or `None` if it is absent.
@@ -229,13 +252,14 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         update: impl FnOnce(&mut V) -> T,
     ) -> Option<(T, Option<[u8; N]>)> {
         self.get(key)?;
-        self.settle();
+        self.cache.settle();
         Some(self.cache.update_cached(key, |node| (update(&mut node.value), node.next)))
     }
 
     /// Sets the link of the entry `before`, or of the head, and returns the old one.
     fn relink(&mut self, before: Option<[u8; N]>, next: Option<[u8; N]>) -> Option<[u8; N]> {
-        self.settle();
+        self.cache.settle();
+        self.cache.anchors.extend(before);
         match before {
             Some(key) => self.cache.update_cached(&key, |it| std::mem::replace(&mut it.next, next)),
             None => std::mem::replace(&mut self.head.first, next),
@@ -258,7 +282,7 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
         let before = previous(*key).and_then(|key| Some(*self.floor(&key)?.key));
         self.relink(before, next);
         self.cache.set(key, None);
-        self.keys.remove(key);
+        self.cache.anchors.remove(key);
         self.head.len -= 1;
         Some((value, before))
     }
@@ -266,9 +290,8 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
     /// Adds an entry whose link is known, without reading the store. The map must not be searched
     /// for an absent key until all entries that the links name are added.
     pub fn restore(&mut self, key: [u8; N], next: Option<[u8; N]>, value: V) {
-        self.settle();
         self.cache.set(&key, Some(Box::new(Node { next, value })));
-        self.keys.insert(key);
+        self.cache.anchors.insert(key);
         self.head.first = Some(self.head.first.map_or(key, |first| first.min(key)));
         self.head.len += 1;
     }
@@ -289,12 +312,10 @@ impl<const N: usize, V: Value> Shard for OrderedMap<N, V> {
     }
 
     fn upkeep(&mut self, entries: &mut usize) -> bool {
-        self.settle();
         self.cache.upkeep(entries)
     }
 
     fn evict(&mut self, share: usize) -> bool {
-        self.settle();
-        self.cache.evict_with(share, |key| _ = self.keys.remove(key))
+        self.cache.evict(share)
     }
 }

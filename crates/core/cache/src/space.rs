@@ -28,6 +28,43 @@ pub enum Kind {
     Expiring,
 }
 
+/// A part of a store, whose entries have similar lifetimes.
+///
+/// A flush writes each part atomically, and [`Part::Rows`] last. After a crash, the others can
+/// therefore be ahead of it. Redoing the blocks writes all such entries again and decides nothing
+/// by them, so the state is right once the redo has passed
+/// [`StateStore::reach`](crate::StateStore).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Part {
+    /// Transaction ids, which expire within minutes.
+    Ids,
+    /// Idempotency keys, which expire after days.
+    Keys,
+    /// Keys by slot, which are mostly appended.
+    Slots,
+    /// The digests of the state trees, which are few and change all the time.
+    Digests,
+    /// The rows, and all that must be of the same block as they are.
+    Rows,
+}
+
+impl Part {
+    /// All parts, in the order in which a flush writes them.
+    pub const ALL: [Self; 5] = [Self::Ids, Self::Keys, Self::Slots, Self::Digests, Self::Rows];
+
+    /// Returns the part that has a key of the store.
+    #[must_use]
+    pub fn of(key: &[u8]) -> Self {
+        match *key {
+            [kind, 0, ..] if kind == Kind::Expiring as u8 => Self::Ids,
+            [kind, ..] if kind == Kind::Expiring as u8 => Self::Keys,
+            [kind, ..] if kind == Kind::Slots as u8 => Self::Slots,
+            [kind, ..] if kind == Kind::Groups as u8 => Self::Digests,
+            _ => Self::Rows,
+        }
+    }
+}
+
 /// The keys of one cached map.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Space([u8; 3]);
@@ -42,6 +79,10 @@ impl Space {
         let [high, partition] = partition.to_be_bytes();
         assert!(high == 0, "a partition number fits in a byte");
         Self([kind as u8, map, partition])
+    }
+
+    pub(crate) fn part(self) -> Part {
+        Part::of(&self.0)
     }
 
     /// Returns the store's key for `key`.

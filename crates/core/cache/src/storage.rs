@@ -2,7 +2,7 @@
 //! [`Prefetch`].
 
 use crate::memory::MemoryStore;
-use crate::space::{Kind, Space};
+use crate::space::{Kind, Part, Space};
 use crate::store::{Mark, Pair, Read, Sink, StateStore, StoreError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use hashbrown::{DefaultHashBuilder, HashMap};
@@ -40,7 +40,7 @@ impl Budget {
     /// Divides `bytes` between the rows and the trees.
     #[must_use]
     pub fn of(bytes: usize) -> Self {
-        Self { rows: bytes - bytes / 6, trees: bytes / 6 }
+        Self { rows: bytes - bytes / 3, trees: bytes / 3 }
     }
 }
 
@@ -343,17 +343,22 @@ impl Flush {
     /// Writes the changes. The block of its mark must be final.
     ///
     /// # Errors
-    /// Returns the store's error. Nothing was written then, and the call can be repeated.
+    /// Returns the store's error. The rows were not written then, and the call can be repeated.
     pub fn write(&mut self) -> Result<(), StoreError> {
         self.sources.sort_unstable_by_key(|(space, _)| *space);
         let (Storage { store, rows, trees, progress, .. }, time_ms) =
             (&*self.storage, self.time_ms());
         progress.is_writing.store(true, Release);
-        store.write(self.mark, &mut |sink| {
-            self.sources.iter().try_for_each(|(space, source)| source.write(*space, time_ms, sink))
-        })?;
-        // The caches take their entries back without copying them once nothing else has them.
-        self.sources.clear();
+        for part in Part::ALL {
+            let sources = || self.sources.iter().filter(|(space, _)| space.part() == part);
+            if part == Part::Rows || sources().next().is_some() {
+                store.write(part, self.mark, &mut |sink| {
+                    sources().try_for_each(|(space, source)| source.write(*space, time_ms, sink))
+                })?;
+                self.sources.retain(|(space, _)| space.part() != part);
+            }
+        }
+        // Nothing else has the entries now, so the caches take them back without copying.
         progress.flushes.fetch_add(1, AcqRel);
         self.is_durable.store(true, Release);
         [rows, trees].into_iter().for_each(|account| account.needs_upkeep.store(true, Release));
@@ -375,44 +380,49 @@ pub(crate) fn encode(value: &impl BorshSerialize, out: &mut Vec<u8>) {
 /// Reads that are performed together, while no lock on the state is held.
 ///
 /// Name the wanted keys to the cached maps, which note those that they lack. [Perform](Self::read)
-/// the reads, and name the same keys again: the maps then take the results.
+/// the reads, and name the same keys again: the maps then take the results. That can be repeated
+/// for keys that depend on those results.
 #[derive(Default)]
 pub struct Prefetch {
     wanted: Vec<Read>,
-    /// The storage, and its number of flushes when the first key was found missing.
-    origin: Option<(Arc<Storage>, u64)>,
-    found: Option<HashMap<Read, Option<Pair>>>,
+    /// The storage that the keys were named to.
+    storage: Option<Arc<Storage>>,
+    /// Its number of flushes before the last reads.
+    flushes: u64,
+    found: HashMap<Read, Option<Pair>>,
 }
 
 impl Prefetch {
-    /// Returns `true` if every key that was named is in memory.
+    /// Returns `true` if every key that was named since the last reads is in memory.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.origin.is_none()
+        self.wanted.is_empty()
     }
 
     /// Performs the reads, and returns whether there were any.
     pub fn read(&mut self) -> bool {
-        let Some((storage, _)) = &self.origin else { return false };
+        let Some(storage) = self.storage.as_ref().filter(|_| !self.is_empty()) else {
+            return false;
+        };
         let mut wanted = std::mem::take(&mut self.wanted);
         // Neighbouring keys share index and filter blocks.
         wanted.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         wanted.dedup();
+        self.flushes = storage.progress.flushes.load(Acquire);
         let results = storage.read(wanted.len(), |store| store.read_all(&wanted));
-        self.found = Some(wanted.into_iter().zip(results).collect());
+        self.found = wanted.into_iter().zip(results).collect();
         true
     }
 
-    /// Notes a missing entry or, after the reads, returns it.
+    /// Returns an entry that has been read, or else notes that it is wanted.
     pub(crate) fn exchange(&mut self, storage: &Arc<Storage>, read: Read) -> Option<Option<Pair>> {
-        let flushes = storage.progress.flushes.load(Acquire);
-        let Some(found) = &mut self.found else {
-            self.origin.get_or_insert_with(|| (storage.clone(), flushes));
-            self.wanted.push(read);
-            return None;
-        };
+        if !self.storage.as_ref().is_some_and(|own| Arc::ptr_eq(own, storage)) {
+            *self = Self { storage: Some(storage.clone()), ..Self::default() };
+        }
         // An entry that changed after it was read is still cached, unless a flush has released it.
-        self.origin.as_ref().filter(|(of, then)| Arc::ptr_eq(of, storage) && *then == flushes)?;
-        found.remove(&read)
+        let is_current = self.flushes == storage.progress.flushes.load(Acquire);
+        let found = self.found.remove(&read).filter(|_| is_current);
+        self.wanted.extend(found.is_none().then_some(read));
+        found
     }
 }

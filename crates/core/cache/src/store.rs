@@ -1,5 +1,6 @@
 //! The interface of the key-value store that holds a ledger's state.
 
+use crate::space::Part;
 use std::sync::Arc;
 
 /// A key with its value.
@@ -41,17 +42,29 @@ pub struct Mark {
     pub time_ms: u64,
 }
 
+/// What a [`Read`] returns if its key has no entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Search {
+    /// Nothing.
+    Exact,
+    /// The entry with the next lower key.
+    OrBelow,
+    /// The same, for a key that is probably new. No point read is tried first.
+    Below,
+}
+
 /// A request for one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Read {
     /// The key.
     pub key: Vec<u8>,
-    /// Whether the entry with the next lower key is wanted if there is none with this one.
-    pub or_below: bool,
+    /// What is wanted if it has no entry.
+    pub search: Search,
 }
 
 /// An ordered key-value store. Any thread may read while one writes. Each read sees a write
-/// entirely or not at all, and so does the store after a crash.
+/// entirely or not at all, and so does the store after a crash. A search need not leave the
+/// [part](Part) of its key.
 ///
 /// # Errors
 /// Every method returns [`StoreError`] unless it knows its answer to be right.
@@ -65,15 +78,20 @@ pub trait StateStore: Send + Sync {
     /// Returns the entries from `key` on, until their values add up to at least `bytes`.
     fn scan(&self, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError>;
 
-    /// Durably writes the entries that `fill` passes to its sink, and `mark` if there is one.
+    /// Durably writes the entries of `part` that `fill` passes to its sink, and `mark` if there is
+    /// one.
     fn write(
         &self,
+        part: Part,
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError>;
 
-    /// Returns the height of the newest mark.
+    /// Returns the height of the newest mark of [`Part::Rows`].
     fn height(&self) -> Option<u64>;
+
+    /// Returns the height of the highest mark of any part.
+    fn reach(&self) -> Option<u64>;
 
     /// Removes all entries and the mark.
     fn clear(&self) -> Result<(), StoreError>;
@@ -82,12 +100,13 @@ pub trait StateStore: Send + Sync {
     fn condemn(&self);
 
     /// Performs one request.
-    fn read(&self, Read { key, or_below }: &Read) -> Result<Option<Pair>, StoreError> {
+    fn read(&self, Read { key, search }: &Read) -> Result<Option<Pair>, StoreError> {
         // A point read is several times cheaper than a seek.
-        match self.get(key)? {
-            Some(value) => Ok(Some((key.clone(), value))),
-            None if *or_below => self.floor(key),
-            None => Ok(None),
+        let exact = || Ok(self.get(key)?.map(|value| (key.clone(), value)));
+        match search {
+            Search::Exact => exact(),
+            Search::OrBelow => exact()?.map_or_else(|| self.floor(key), |it| Ok(Some(it))),
+            Search::Below => self.floor(key),
         }
     }
 

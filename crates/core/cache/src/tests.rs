@@ -1,7 +1,7 @@
 //! The cached maps against a model, under every order of flushes, evictions and prefetches.
 
 use crate::{
-    Budget, Cache, Expiring, Flush, Head, Kind, Mark, MemoryStore, OrderedMap, Prefetch,
+    Budget, Cache, Expiring, Flush, Head, Kind, Mark, MemoryStore, OrderedMap, Part, Prefetch,
     Shard as _, StateStore, Storage, StoreError,
 };
 use proptest::prelude::*;
@@ -54,6 +54,13 @@ fn freeze(storage: &Arc<Storage>, map: &mut OrderedMap<1, u32>) -> Flush {
     flush
 }
 
+fn name(map: &OrderedMap<1, u32>, key: u8, prefetch: &mut Prefetch) {
+    match key % 2 {
+        0 => _ = map.prefetch(&[key], prefetch),
+        _ => map.prefetch_new(&[key], prefetch),
+    }
+}
+
 fn check(map: &OrderedMap<1, u32>, model: &Model, key: [u8; 1]) {
     assert_eq!(map.get(&key).map(|link| link.value), model.get(&key));
     let floor = map.floor(&key).map(|link| (link.key, link.value));
@@ -69,8 +76,10 @@ proptest! {
     #[test]
     fn an_ordered_map_equals_its_model(
         steps in proptest::collection::vec(step(), 0..120),
-        bytes in prop_oneof![Just(0usize), 0..1_500usize],
+        bytes in prop_oneof![Just(0usize), 0..3_000usize],
+        is_transient: bool,
     ) {
+        let open = |storage| if is_transient { open(storage).transient() } else { open(storage) };
         let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(bytes));
         let (mut map, mut model, mut durable) = (open(&storage), Model::new(), Model::new());
         let (mut flush, mut prefetch) = (None::<(Flush, Model)>, None);
@@ -106,12 +115,12 @@ proptest! {
                 }
                 Step::BeginPrefetch(key) => {
                     let mut reads = Prefetch::default();
-                    map.prefetch(&[key], &mut reads);
+                    name(&map, key, &mut reads);
                     prefetch = reads.read().then_some((key, reads));
                 }
                 Step::EndPrefetch => {
                     if let Some((key, mut reads)) = prefetch.take() {
-                        map.prefetch(&[key], &mut reads);
+                        name(&map, key, &mut reads);
                         check(&map, &model, [key]);
                     }
                 }
@@ -145,7 +154,7 @@ fn neither_a_failed_read_nor_a_lost_entry_is_an_absence() {
     assert!(matches!(storage.guard(|| map.get(&[2]).is_some()), Err(StoreError::Damaged(_))));
 
     let (store, storage, map) = evicted_map();
-    store.write(None, &mut |sink| sink(&[Kind::Rows as u8, 0, 0, 3], None)).unwrap();
+    store.write(Part::Rows, None, &mut |sink| sink(&[Kind::Rows as u8, 0, 0, 3], None)).unwrap();
     assert!(storage.guard(|| map.get(&[2]).is_some()).is_ok_and(|is_found| !is_found));
     assert!(matches!(storage.guard(|| map.get(&[3]).is_some()), Err(StoreError::Damaged(_))));
     assert!(store.get(&[]).is_err(), "the store is condemned");
@@ -155,7 +164,7 @@ fn neither_a_failed_read_nor_a_lost_entry_is_an_absence() {
 fn a_prefetch_saves_the_look_up_its_read() {
     let (_, storage, map) = evicted_map();
     let mut prefetch = Prefetch::default();
-    let name = |prefetch: &mut _| [[2], [5]].iter().for_each(|key| map.prefetch(key, prefetch));
+    let name = |prefetch: &mut _| [[2], [5]].iter().for_each(|key| _ = map.prefetch(key, prefetch));
     name(&mut prefetch);
     assert!(prefetch.read());
     name(&mut prefetch);
@@ -195,4 +204,29 @@ fn a_value_is_absent_after_its_expiry_wherever_it_is() {
         }
         assert_eq!((store.entries().len(), storage.usage().bytes), (0, 0));
     }
+}
+
+#[test]
+fn transient_entries_displace_no_others() {
+    let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(12_000));
+    let mut rows = open(&storage);
+    let mut ids = Cache::<2, ()>::new(&storage.rows(), Kind::Expiring.into(), None).transient();
+    (0..20).for_each(|key| _ = rows.insert([key], 0));
+    let mut reads_per_round = Vec::new();
+    for round in 0..200 {
+        let before = storage.usage().reads;
+        // The rows are used seldom, so that ids which stayed in memory would evict them.
+        if round % 50 == 49 {
+            (0..20).for_each(|key| _ = rows.existing(&[key]));
+            reads_per_round.push(storage.usage().reads - before);
+        }
+        (0..100).for_each(|number| ids.set(&[round, number], Some(())));
+        let mut flush = freeze(&storage, &mut rows);
+        ids.freeze(&mut flush);
+        flush.write().unwrap();
+        storage.rows().trim(|visit| {
+            [&mut rows as &mut dyn crate::Shard, &mut ids].into_iter().for_each(&mut *visit)
+        });
+    }
+    assert_eq!(reads_per_round.last(), Some(&0), "{reads_per_round:?}");
 }

@@ -130,9 +130,9 @@ impl Default for SnapshotPolicy {
     }
 }
 
-/// Returns the default of [`Config::cache_bytes`]: a quarter of the memory, and at most 2 GiB.
+/// Returns the default of [`Config::cache_bytes`]: a quarter of the memory.
 fn default_cache_bytes() -> usize {
-    (kanjo_limits::Memory::of_process().mib() / 4).min(2_048) << 20
+    (kanjo_limits::Memory::of_process().mib() / 4) << 20
 }
 
 /// The division of [`Config::cache_bytes`], in bytes.

@@ -1,21 +1,29 @@
-//! The state store on disk, which is an LSM tree (`tree.rs`).
+//! The state store on disk, with an LSM tree (`tree.rs`) for each [part](Part).
 //!
 //! ```text
-//! DIR/tree/     the LSM tree
+//! DIR/tree/     the LSM tree of the rows
 //! DIR/verified  fingerprints of its tables
+//! DIR/PART/     the same two for each other part: ids, keys, slots and digests
 //! DIR/height    the height of the newest mark, for programs that do not open the store
 //! DIR/scratch/  temporary stores, which opening deletes
 //! DIR/damaged   if it exists, the store is emptied when it is next opened
 //! ```
+//! Compaction in one tree leaves the others alone, so ids that live for a minute and digests that
+//! change with every block are not merged with rows that never change.
+//!
 //! The store starts no thread that outlives a call: its owner calls [`DiskStore::compact`], and a
 //! write does so itself if that falls behind.
 //!
 //! # Invariants
 //! - A store that is damaged or has another format is emptied, and never read.
+//! - No part is older than it was when the rows were last written. An old tree of ids would let
+//!   transactions be recorded twice, and no state root would show that.
 
 use crate::disk::{RealDisk, is_data_loss, replace_durably};
-use crate::tree::Tree;
-use kanjo_cache::{Budget, Mark, Pair, Read, Sink, StateStore, Storage, StoreError, has_expired};
+use crate::tree::{Layout, SharedCache, Tree};
+use kanjo_cache::{
+    Budget, Mark, Pair, Part, Read, Sink, StateStore, Storage, StoreError, has_expired,
+};
 use parking_lot::Mutex;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -24,12 +32,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-/// The key of the store's own record, below all others: [`FORMAT`], then the mark's height.
+/// The key of each tree's own record, below all others: [`FORMAT`], then [`Ages`].
 const OWN_KEY: &[u8] = &[0];
 /// The version of the keys and values. A store of another version is rebuilt.
-const FORMAT: u8 = 1;
-/// The number of runs that triggers a compaction.
-const RUNS_BEFORE_COMPACTION: u8 = 4;
+const FORMAT: u8 = 2;
+/// Small blocks and few entries between restarts make a point read cheap.
+const LAYOUT: Layout = Layout {
+    runs_before_compaction: 4,
+    table_bytes: 16 << 20,
+    block_bytes: 2 << 10,
+    restart_interval: 2,
+};
+const PARTS: usize = Part::ALL.len();
 /// The number of uncompacted runs from which writes are slowed down, and from which they stop.
 /// Every read of an absent key probes them all.
 const RUNS_SLOW: usize = 12;
@@ -47,11 +61,63 @@ const READERS_MAX: usize = 16;
 /// A function that tells a compaction to give up.
 pub type StopSignal = Arc<dyn Fn() -> bool + Send + Sync>;
 
+/// How far a part has been written.
+#[derive(Clone, Copy, Default)]
+struct Age {
+    /// The height of its highest mark.
+    height: Option<u64>,
+    /// The number of its writes. Those of a rebuild from a snapshot have no mark.
+    writes: u64,
+}
+
+/// The age of each part, in the order of [`Part::ALL`].
+#[derive(Clone, Copy, Default)]
+struct Ages([Age; PARTS]);
+
+#[expect(clippy::indexing_slicing, reason = "there is an age for each part")]
+impl Ages {
+    fn of(self, part: Part) -> Age {
+        self.0[part as usize]
+    }
+
+    fn with(mut self, part: Part, age: Age) -> Self {
+        self.0[part as usize] = age;
+        self
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let numbers = self.0.map(|age| [age.height.map_or(0, |height| height + 1), age.writes]);
+        [FORMAT]
+            .into_iter()
+            .chain(numbers.into_iter().flatten().flat_map(u64::to_le_bytes))
+            .collect()
+    }
+
+    fn decode(record: &[u8]) -> Option<Self> {
+        let (numbers, _) = record.strip_prefix(&[FORMAT])?.as_chunks::<8>();
+        let ages: [[_; 2]; PARTS] = numbers.as_chunks().0.try_into().ok()?;
+        let age = |[height, writes]: [u64; 2]| Age { height: height.checked_sub(1), writes };
+        Some(Self(ages.map(|numbers| age(numbers.map(u64::from_le_bytes)))))
+    }
+}
+
+/// Returns the directory of a part's tree, within that of the store.
+fn part_dir(part: Part) -> &'static str {
+    match part {
+        Part::Ids => "ids",
+        Part::Keys => "keys",
+        Part::Slots => "slots",
+        Part::Digests => "digests",
+        Part::Rows => "",
+    }
+}
+
 /// A [`StateStore`] in a directory. Only one may be open there at a time.
 pub struct DiskStore {
     dir: PathBuf,
-    tree: Tree,
-    height: Mutex<Option<u64>>,
+    /// In the order of [`Part::ALL`].
+    trees: Vec<Tree>,
+    ages: Mutex<Ages>,
     /// The time of the newest mark. Compaction drops the entries that had expired by then.
     time_ms: AtomicU64,
 }
@@ -98,8 +164,9 @@ impl DiskStore {
         match Self::open_intact(dir, cache_bytes) {
             Err(damage @ StoreError::Damaged(_)) => {
                 // The height stays: it shows how far the log must reach.
-                let removed =
-                    ["tree", "damaged"].iter().try_for_each(|it| remove_all(&dir.join(it)));
+                let trees = Part::ALL.map(|part| dir.join(part_dir(part)).join("tree"));
+                let mut paths = trees.into_iter().rev().chain([dir.join("damaged")]);
+                let removed = paths.try_for_each(|path| remove_all(&path));
                 removed.map_err(|error| classify(dir, error))?;
                 Ok((Self::open_intact(dir, cache_bytes)?, Some(damage)))
             }
@@ -111,19 +178,41 @@ impl DiskStore {
         if dir.join("damaged").exists() {
             return Err(StoreError::damaged(format!("{}: a read had failed", dir.display())));
         }
-        let tree = Tree::open(dir, cache_bytes, RUNS_BEFORE_COMPACTION);
+        let cache = SharedCache::new(cache_bytes);
+        let open = |part| Tree::open(&dir.join(part_dir(part)), cache.clone(), LAYOUT);
+        let trees = Part::ALL.into_iter().map(open).collect::<Result<_, _>>();
         let store = Self {
             dir: dir.to_owned(),
-            tree: tree.map_err(|error| classify(dir, error))?,
-            height: Mutex::default(),
+            trees: trees.map_err(|error| classify(dir, error))?,
+            ages: Mutex::default(),
             time_ms: AtomicU64::default(),
         };
-        *store.height.lock() = match store.get(OWN_KEY)?.as_deref() {
-            None => None,
-            Some([FORMAT, height @ ..]) => height.try_into().ok().map(u64::from_le_bytes),
-            Some(_) => return Err(StoreError::damaged("it has another format")),
+        let Some(mut ages) = store.recorded_ages(Part::Rows)? else {
+            // The other parts may have what is left of a first flush.
+            return store.clear().map(|()| store);
         };
+        for part in Part::ALL {
+            let (own, least) =
+                (store.recorded_ages(part)?.unwrap_or_default().of(part), ages.of(part));
+            if own.height < least.height || own.writes < least.writes {
+                return Err(StoreError::damaged(format!("{}: {part:?} is old", dir.display())));
+            }
+            ages = ages.with(part, own);
+        }
+        *store.ages.lock() = ages;
         Ok(store)
+    }
+
+    /// Returns the ages that the parts had when `part` was last written.
+    fn recorded_ages(&self, part: Part) -> Result<Option<Ages>, StoreError> {
+        let record = self.tree(part).get(OWN_KEY).map_err(self.failed())?;
+        let other_format = || StoreError::damaged("it has another format");
+        record.map(|record| Ages::decode(&record).ok_or_else(other_format)).transpose()
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "there is a tree for each part")]
+    fn tree(&self, part: Part) -> &Tree {
+        &self.trees[part as usize]
     }
 
     fn failed(&self) -> impl Fn(lsm_tree::Error) -> StoreError {
@@ -139,15 +228,20 @@ impl DiskStore {
     /// Returns the size of the store's tables, in bytes.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
-        self.tree.disk_bytes()
+        self.trees.iter().map(Tree::disk_bytes).sum()
     }
 
-    /// Runs one compaction if one is due, and returns whether it was. It gives up once `stop`
-    /// returns `true`.
+    /// Runs one compaction in each tree in which one is due, and returns whether any was. It gives
+    /// up once `stop` returns `true`.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if it failed or gave up. The store is then unchanged.
+    /// Returns [`StoreError`] if one failed or gave up. Its tree is then unchanged.
     pub fn compact(&self, stop: Option<StopSignal>) -> Result<bool, StoreError> {
+        let mut trees = self.trees.iter();
+        trees.try_fold(false, |any, tree| Ok(self.compact_tree(tree, stop.clone())? | any))
+    }
+
+    fn compact_tree(&self, tree: &Tree, stop: Option<StopSignal>) -> Result<bool, StoreError> {
         let time_ms = self.time_ms.load(Ordering::Acquire);
         let is_kept = move |key: &[u8], value: &[u8]| {
             if stop.as_ref().is_some_and(|is_stopping| is_stopping()) {
@@ -155,15 +249,15 @@ impl DiskStore {
             }
             Ok(!has_expired(key, value, time_ms))
         };
-        self.tree.compact(Box::new(is_kept)).map_err(self.failed())
+        tree.compact(Box::new(is_kept)).map_err(self.failed())
     }
 
     /// Applies backpressure while compaction is behind.
-    fn await_compaction(&self) -> Result<(), StoreError> {
+    fn await_compaction(&self, tree: &Tree) -> Result<(), StoreError> {
         let deadline = Instant::now() + WRITE_DELAY_MAX;
-        while let runs @ RUNS_SLOW.. = self.tree.uncompacted_runs() {
-            if runs >= RUNS_MAX || !self.tree.is_compacting() {
-                if !self.compact(None)? {
+        while let runs @ RUNS_SLOW.. = tree.uncompacted_runs() {
+            if runs >= RUNS_MAX || !tree.is_compacting() {
+                if !self.compact_tree(tree, None)? {
                     break;
                 }
             } else if Instant::now() < deadline {
@@ -175,31 +269,27 @@ impl DiskStore {
         Ok(())
     }
 
-    /// Reads the entries from `from` on, which verifies their checksums, until they add up to
-    /// `bytes`. Returns the key to continue with, or `None` at the end.
+    /// Reads the entries of a part from a key on, which verifies their checksums, until they add up
+    /// to `bytes`. Returns the place to continue at, or `None` at the end of the last part.
     ///
     /// # Errors
     /// Returns [`StoreError`] if an entry cannot be read.
-    pub fn scrub(&self, from: &[u8], bytes: usize) -> Result<Option<Vec<u8>>, StoreError> {
-        let last = self.scan(from, bytes)?.pop();
-        Ok(last.map(|(key, _)| [&key[..], &[0]].concat()))
-    }
-}
-
-impl StateStore for DiskStore {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.tree.get(key).map_err(self.failed())?.map(|value| value.to_vec()))
-    }
-
-    fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError> {
-        let found = self.tree.range(..=key).next_back().transpose().map_err(self.failed())?;
-        Ok(found.map(|(key, value)| (key.to_vec(), value.to_vec())))
+    pub fn scrub(
+        &self,
+        from: &ScrubCursor,
+        bytes: usize,
+    ) -> Result<Option<ScrubCursor>, StoreError> {
+        let Some(tree) = self.trees.get(from.tree) else { return Ok(None) };
+        Ok(Some(match self.scan_tree(tree, &from.key, bytes)?.pop() {
+            Some((key, _)) => ScrubCursor { tree: from.tree, key: [&key[..], &[0]].concat() },
+            None => ScrubCursor { tree: from.tree + 1, key: Vec::new() },
+        }))
     }
 
-    fn scan(&self, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError> {
+    fn scan_tree(&self, tree: &Tree, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError> {
         let mut entries = Vec::new();
         let mut taken = 0;
-        for entry in self.tree.range(key..) {
+        for entry in tree.range(key..) {
             let (key, value) = entry.map_err(self.failed())?;
             entries.push((key.to_vec(), value.to_vec()));
             taken += key.len() + value.len();
@@ -209,17 +299,42 @@ impl StateStore for DiskStore {
         }
         Ok(entries)
     }
+}
+
+/// The progress of a [scrub](DiskStore::scrub). The default is its start.
+#[derive(Debug, Clone, Default)]
+pub struct ScrubCursor {
+    tree: usize,
+    key: Vec<u8>,
+}
+
+impl StateStore for DiskStore {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        Ok(self.tree(Part::of(key)).get(key).map_err(self.failed())?.map(|value| value.to_vec()))
+    }
+
+    fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError> {
+        let found = self.tree(Part::of(key)).range(..=key).next_back().transpose();
+        Ok(found.map_err(self.failed())?.map(|(key, value)| (key.to_vec(), value.to_vec())))
+    }
+
+    fn scan(&self, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError> {
+        self.scan_tree(self.tree(Part::of(key)), key, bytes)
+    }
 
     fn write(
         &self,
+        part: Part,
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        self.await_compaction()?;
-        let height = mark.map(|mark| mark.height).or(self.height());
-        self.tree.write(self.failed(), |run| {
-            let own = [FORMAT].into_iter().chain(height.into_iter().flat_map(u64::to_le_bytes));
-            run.write(OWN_KEY, own.collect::<Vec<u8>>()).map_err(self.failed())?;
+        self.await_compaction(self.tree(part))?;
+        // A part that is ahead of the rows stays so while the blocks between them are redone.
+        let ages = *self.ages.lock();
+        let height = ages.of(part).height.max(mark.map(|mark| mark.height));
+        let ages = ages.with(part, Age { height, writes: ages.of(part).writes + 1 });
+        self.tree(part).write(self.failed(), |run| {
+            run.write(OWN_KEY, ages.encode()).map_err(self.failed())?;
             fill(&mut |key, value| {
                 match value {
                     Some(value) => run.write(key, value),
@@ -228,8 +343,8 @@ impl StateStore for DiskStore {
                 .map_err(self.failed())
             })
         })?;
-        if let Some(Mark { height, time_ms }) = mark {
-            *self.height.lock() = Some(height);
+        *self.ages.lock() = ages;
+        if let Some(Mark { height, time_ms }) = mark.filter(|_| part == Part::Rows) {
             self.time_ms.store(time_ms, Ordering::Release);
             let height = height.to_le_bytes();
             let record = [&height, blake3::hash(&height).as_bytes().split_at(8).0].concat();
@@ -240,13 +355,18 @@ impl StateStore for DiskStore {
     }
 
     fn height(&self) -> Option<u64> {
-        *self.height.lock()
+        self.ages.lock().of(Part::Rows).height
+    }
+
+    fn reach(&self) -> Option<u64> {
+        self.ages.lock().0.into_iter().filter_map(|age| age.height).max()
     }
 
     fn clear(&self) -> Result<(), StoreError> {
-        *self.height.lock() = None;
+        *self.ages.lock() = Ages::default();
         self.time_ms.store(0, Ordering::Release);
-        self.tree.clear().map_err(self.failed())?;
+        // Without the rows, the store is empty after a crash too.
+        self.trees.iter().rev().try_for_each(Tree::clear).map_err(self.failed())?;
         remove_all(&self.dir.join("damaged")).map_err(|error| classify(&self.dir, error))
     }
 
@@ -331,6 +451,7 @@ impl StateStore for TemporaryStore {
 
     fn write(
         &self,
+        part: Part,
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -345,7 +466,7 @@ impl StateStore for TemporaryStore {
             self.opened.get_or_init(|| (store, Some(dir)));
         }
         self.with(|store| {
-            store.write(mark, fill)?;
+            store.write(part, mark, fill)?;
             // Nothing else compacts this store.
             while store.compact(None)? {}
             Ok(())
@@ -354,6 +475,10 @@ impl StateStore for TemporaryStore {
 
     fn height(&self) -> Option<u64> {
         self.opened.get()?.0.height()
+    }
+
+    fn reach(&self) -> Option<u64> {
+        self.opened.get()?.0.reach()
     }
 
     fn clear(&self) -> Result<(), StoreError> {

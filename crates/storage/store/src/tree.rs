@@ -15,7 +15,7 @@
 
 use lsm_tree::compaction::Leveled;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
-use lsm_tree::config::PinningPolicy;
+use lsm_tree::config::{BlockSizePolicy, PinningPolicy, RestartIntervalPolicy};
 use lsm_tree::{
     AbstractTree as _, AnyIngestion, AnyTree, Guard as _, SeqNo, SequenceNumberCounter, Slice,
 };
@@ -30,8 +30,32 @@ use std::{fs, io};
 
 /// Readers ask only for the newest version of a key, so compactions keep no older one.
 const NEWEST: SeqNo = SeqNo::MAX;
-/// The size of the tables that [`Tree::retain`] writes, which is that of other compactions.
-const TABLE_BYTES: u64 = 64 << 20;
+/// The number of tables that the trees of one [`SharedCache`] keep open.
+const OPEN_TABLES_MAX: usize = 256;
+
+/// The layout of a tree's tables, and when they are merged.
+#[derive(Clone, Copy)]
+pub(crate) struct Layout {
+    /// The number of runs that triggers a compaction.
+    pub runs_before_compaction: u8,
+    /// The size of the tables that a compaction writes.
+    pub table_bytes: u64,
+    /// The size of a block, which is the unit of reading and of checksums.
+    pub block_bytes: u32,
+    /// The number of entries in a block that a read may have to decode.
+    pub restart_interval: u8,
+}
+
+/// The cached blocks and the open files of one tree or of several.
+#[derive(Clone)]
+pub(crate) struct SharedCache(Arc<lsm_tree::Cache>, Arc<lsm_tree::DescriptorTable>);
+
+impl SharedCache {
+    pub(crate) fn new(bytes: usize) -> Self {
+        let blocks = lsm_tree::Cache::with_capacity_bytes(bytes as u64);
+        Self(Arc::new(blocks), Arc::new(lsm_tree::DescriptorTable::new(OPEN_TABLES_MAX)))
+    }
+}
 
 /// A digest of a table's checksum in the manifest and of the end of its file, which has its size
 /// and its time of creation.
@@ -120,6 +144,7 @@ pub(crate) struct Tree {
     dir: PathBuf,
     inner: AnyTree,
     strategy: Arc<Leveled>,
+    table_bytes: u64,
     next_filter: Arc<NextFilter>,
     /// Held during a compaction and during a write. Whoever needs both takes them in this order.
     compacting: Mutex<()>,
@@ -129,18 +154,18 @@ pub(crate) struct Tree {
 }
 
 impl Tree {
-    /// Opens and verifies the tree in `dir`, or creates it, with a block cache of `cache_bytes`.
-    pub(crate) fn open(
-        dir: &Path,
-        cache_bytes: usize,
-        runs_before_compaction: u8,
-    ) -> lsm_tree::Result<Self> {
+    /// Opens and verifies the tree in `dir`, or creates it.
+    pub(crate) fn open(dir: &Path, cache: SharedCache, layout: Layout) -> lsm_tree::Result<Self> {
+        let Layout { runs_before_compaction, table_bytes, block_bytes, restart_interval } = layout;
         let path = dir.join("tree");
         verify(&path)?;
         let sequence = SequenceNumberCounter::default();
         let next_filter = Arc::new(NextFilter::default());
         let inner = lsm_tree::Config::new(path, sequence.clone(), SequenceNumberCounter::default())
-            .use_cache(Arc::new(lsm_tree::Cache::with_capacity_bytes(cache_bytes as u64)))
+            .use_cache(cache.0)
+            .use_descriptor_table(Some(cache.1))
+            .data_block_size_policy(BlockSizePolicy::all(block_bytes))
+            .data_block_restart_interval_policy(RestartIntervalPolicy::all(restart_interval))
             .filter_block_partitioning_policy(PinningPolicy::all(true))
             .index_block_partitioning_policy(PinningPolicy::all(true))
             .filter_block_pinning_policy(PinningPolicy::all(false))
@@ -148,10 +173,12 @@ impl Tree {
             .with_compaction_filter_factory(Some(next_filter.clone()))
             .open()?;
         sequence.set(inner.get_highest_seqno().map_or(1, |highest| highest + 1));
+        let strategy = Leveled::default().with_l0_threshold(runs_before_compaction);
         let tree = Self {
             dir: dir.to_owned(),
             inner,
-            strategy: Arc::new(Leveled::default().with_l0_threshold(runs_before_compaction)),
+            strategy: Arc::new(strategy.with_table_target_size(table_bytes)),
+            table_bytes,
             next_filter,
             compacting: Mutex::default(),
             writing: Mutex::default(),
@@ -278,7 +305,7 @@ impl Tree {
     /// Compacts the whole tree, so that `is_kept` sees every entry. Reads and writes go on
     /// meanwhile. After an error, the tree is unchanged.
     pub(crate) fn retain(&self, is_kept: IsKept) -> lsm_tree::Result<()> {
-        self.filtering(is_kept, || self.inner.major_compact(TABLE_BYTES, NEWEST))
+        self.filtering(is_kept, || self.inner.major_compact(self.table_bytes, NEWEST))
     }
 
     /// Runs `compaction` as the only one, with `is_kept` as its filter.

@@ -6,7 +6,7 @@
 
 use crate::context::SimContext;
 use crate::error::Cause;
-use kanjo_cache::{Mark, MemoryStore, Pair, Sink, StateStore, StoreError};
+use kanjo_cache::{Mark, MemoryStore, Pair, Part, Sink, StateStore, StoreError};
 use kanjo_replica::storage::layout;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
@@ -23,8 +23,9 @@ const DAMAGE: &str = "damage";
 
 /// A key with its new value.
 type Change = (Vec<u8>, Option<Vec<u8>>);
-/// The content of a file: the height and time of its mark, and its changes.
-type Run = (Option<(u64, u64)>, Vec<Change>);
+/// The content of a file: whether it is of the rows, the height and time of its mark, and its
+/// changes.
+type Run = (bool, Option<(u64, u64)>, Vec<Change>);
 
 struct Status {
     disk: FaultyDisk,
@@ -64,10 +65,11 @@ impl FaultyStore {
     ) -> Result<Self, Cause> {
         let names = disk.list(&dir())?;
         let runs = names.iter().filter(|name| name.parse::<u64>().is_ok()).count() as u64;
-        let (mut newest, mut merged) = (None, BTreeMap::new());
+        let (mut newest, mut reach, mut merged) = (None, None, BTreeMap::new());
         for number in 0..runs {
-            let (mark, changes): Run = borsh::from_slice(&disk.get(&run_path(number))?)?;
-            newest = mark.or(newest);
+            let (is_rows, mark, changes): Run = borsh::from_slice(&disk.get(&run_path(number))?)?;
+            newest = mark.filter(|_| is_rows).or(newest);
+            reach = reach.max(mark);
             merged.extend(changes);
         }
         let intact_reads = names.iter().any(|name| name == DAMAGE).then_some(0);
@@ -75,7 +77,8 @@ impl FaultyStore {
             Status { disk: disk.clone(), runs, is_busy: false, intact_reads, failed_reads: 0 };
         let (memory, status) = (MemoryStore::default(), Mutex::new(status));
         let store = Self { sim: sim.clone(), me, cache_bytes, memory, status };
-        store.apply(&(newest, merged.into_iter().collect()))?;
+        store.apply(&(false, reach, Vec::new()))?;
+        store.apply(&(true, newest, merged.into_iter().collect()))?;
         Ok(store)
     }
 
@@ -126,10 +129,14 @@ impl FaultyStore {
         Ok(&self.memory)
     }
 
-    fn apply(&self, (mark, changes): &Run) -> Result<(), StoreError> {
-        self.memory.write(mark.map(|(height, time_ms)| Mark { height, time_ms }), &mut |sink| {
-            changes.iter().try_for_each(|(key, value)| sink(key, value.as_deref()))
-        })
+    fn apply(&self, (is_rows, mark, changes): &Run) -> Result<(), StoreError> {
+        // The store in memory treats all other parts alike.
+        let part = if *is_rows { Part::Rows } else { Part::Ids };
+        self.memory.write(
+            part,
+            mark.map(|(height, time_ms)| Mark { height, time_ms }),
+            &mut |sink| changes.iter().try_for_each(|(key, value)| sink(key, value.as_deref())),
+        )
     }
 }
 
@@ -171,6 +178,7 @@ impl StateStore for FaultyStore {
 
     fn write(
         &self,
+        part: Part,
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -182,13 +190,17 @@ impl StateStore for FaultyStore {
             changes.push((key.to_vec(), value.map(<[u8]>::to_vec)));
             Ok(())
         })?;
-        let run = (mark.map(|mark| (mark.height, mark.time_ms)), changes);
+        let run = (part == Part::Rows, mark.map(|mark| (mark.height, mark.time_ms)), changes);
         self.status.lock().append(&run).map_err(StoreError::unavailable)?;
         self.apply(&run)
     }
 
     fn height(&self) -> Option<u64> {
         self.memory.height()
+    }
+
+    fn reach(&self) -> Option<u64> {
+        self.memory.reach()
     }
 
     fn clear(&self) -> Result<(), StoreError> {

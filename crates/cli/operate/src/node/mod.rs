@@ -72,8 +72,8 @@ pub struct NodeArgs {
     sign_up: SignUpArgs,
     #[command(flatten)]
     split: SplitArgs,
-    /// Memory for the state and the other caches, in MiB (default: a quarter of the machine's, and
-    /// at most 2048). The ledger can be any size: what does not fit is read from disk.
+    /// Memory for the state and the other caches, in MiB (default: a quarter of the machine's). The
+    /// ledger can be any size: what does not fit is read from disk.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
     cache_mib: Option<u32>,
     /// Close a block at most this many milliseconds after its first transaction.

@@ -2,7 +2,8 @@
 //! and the flusher writes them once that block is final.
 //!
 //! # Invariants
-//! - The store holds the state after one final block, or no [`Tip`] record.
+//! - The store holds the rows after one final block, or no [`Tip`] record. Its other
+//!   [parts](kanjo_cache::Part) are of that block or of a later final one.
 //! - In a cluster, the certificate of that block is on disk before the flush is.
 //! - The block log has everything, so a flush that is lost only makes the next start slower.
 

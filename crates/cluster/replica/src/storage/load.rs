@@ -291,7 +291,8 @@ impl<B: FinalBlocks, W: Workers> Loader<'_, B, W> {
     /// Continues from the store's last flush. Returns `None` if it has none that the log continues.
     fn resume(&self, storage: &Arc<Storage>) -> Loaded<Option<LoadedState>, B> {
         let Some(tip) = storage.record_of::<Tip>(Kind::Tip) else { return Ok(None) };
-        if !self.continues(&tip)? {
+        // Parts of an interrupted flush are right only once its blocks have been redone.
+        if !self.continues(&tip)? || self.store.reach() >= Some(self.blocks.next_height()) {
             return Ok(None);
         }
         let ledger = Ledger::open(self.genesis, storage);

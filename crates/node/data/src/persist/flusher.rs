@@ -9,7 +9,7 @@ use crate::metrics::{Metrics, Stage};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use kanjo_cache::{Flush, Storage, StoreError};
 use kanjo_replica::storage::flush::FlushJob;
-use kanjo_store::state::{DiskStore, StopSignal};
+use kanjo_store::state::{DiskStore, ScrubCursor, StopSignal};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,8 @@ impl Flusher {
     pub fn maintain(self) {
         let (cpu, health) = (self.metrics.thread(Stage::Background), self.health.clone());
         let stop: StopSignal = Arc::new(move || health.stopping());
-        let (mut scrubbed_to, mut scrub_at) = (Vec::new(), Instant::now() + SCRUB_STEP.1);
+        let (mut scrubbed_to, mut scrub_at) =
+            (ScrubCursor::default(), Instant::now() + SCRUB_STEP.1);
         while !self.health.stopping() {
             let mut step = || {
                 if Instant::now() >= scrub_at {

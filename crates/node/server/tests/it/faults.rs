@@ -309,8 +309,9 @@ fn a_well_formed_state_store_with_wrong_trees_is_rebuilt() {
     stale.retain(|(key, _)| is_stale(key));
     check_after(&ledger, &disk, &mut model);
     // The rows and the roots of an earlier block, with valid checksums.
-    let written = open()
-        .write(None, &mut |sink| stale.iter().try_for_each(|(key, value)| sink(key, Some(value))));
+    let written = open().write(kanjo_cache::Part::Rows, None, &mut |sink| {
+        stale.iter().try_for_each(|(key, value)| sink(key, Some(value)))
+    });
     written.expect("written");
     assert_correct_or_error(&ledger, &disk, &model)
         .expect("the state root reveals it; the log is used instead");

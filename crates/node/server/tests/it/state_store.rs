@@ -183,12 +183,55 @@ fn a_trial_balance_takes_several_passes_if_the_changed_wallets_do_not_fit() {
     node.stop().unwrap();
 }
 
+#[test]
+fn a_kill_between_any_two_parts_of_a_flush_loses_nothing() {
+    const PARTS: [&str; 4] = ["ids", "keys", "slots", "digests"];
+    let (ledger, clock) = (TestLedger::new(5), ManualClock::at(NOON));
+    let start = |config| kanjo_node::start_with(config, Arc::new(RealDisk), clock.clone()).unwrap();
+    let (transactions, paths) = mixed_load(&ledger);
+    let [old, new] = ["old", "new"].map(|name| ledger.dir.path().join(name));
+    for (transactions, copy) in [(&transactions[..3], &old), (&transactions[3..], &new)] {
+        let node = start(ledger.config());
+        transactions.iter().for_each(|transaction| _ = submit_ok(&client(&node), transaction));
+        node.stop().unwrap();
+        copy_dir(&ledger.data().join("state"), copy);
+    }
+    let expected = start(ledger.config());
+    for written in 1..=PARTS.len() {
+        let copy = ledger.dir.path().join(format!("killed-{written}"));
+        copy_dir(&old, &copy.join("state"));
+        for part in &PARTS[..written] {
+            fs::remove_dir_all(copy.join("state").join(part)).unwrap();
+            copy_dir(&new.join(part), &copy.join("state").join(part));
+        }
+        copy_dir(&ledger.log_dir(), &copy.join("log"));
+        for file in ["genesis.json", "vote.key"] {
+            fs::copy(ledger.data().join(file), copy.join(file)).unwrap();
+        }
+        mark_original(&copy).unwrap();
+        // Without a cache, the redo flushes rows that are still behind the other parts.
+        let cache_bytes = if written % 2 == 0 { 0 } else { 1 << 30 };
+        let config =
+            Config { data: copy, cache_bytes, flush_interval_s: 86_400, ..ledger.config() };
+        let node = start(config);
+        assert!(cache_bytes == 0 || metric(&node, "flushed_height") == 3, "it was not rebuilt");
+        assert_same_answers(&node, &expected, &paths);
+        for transaction in &transactions {
+            let _ = client(&node).submit(transaction);
+        }
+        assert_eq!(node.height(), expected.height(), "no transaction is recorded twice");
+        node.stop().unwrap();
+    }
+    expected.stop().unwrap();
+}
+
 /// Ways to damage the state store of a data directory.
-const DAMAGES: [fn(&Path); 4] = [
+const DAMAGES: [fn(&Path); 5] = [
     |data| damage_files(&data.join(TABLES)),
     |data| damage_files(&data.join("state/tree")),
     |data| files_in(&data.join(TABLES), "").iter().for_each(|it| drop(fs::remove_file(it))),
     |data| fs::rename(data.join("state"), data.join("deleted")).unwrap(),
+    |data| fs::remove_dir_all(data.join("state/ids")).unwrap(),
 ];
 
 #[test]

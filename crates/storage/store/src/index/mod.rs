@@ -32,7 +32,7 @@ mod terms;
 pub use terms::TermMatches;
 
 use crate::disk::{Disk as _, DiskLock, RealDisk, is_data_loss};
-use crate::tree::Tree;
+use crate::tree::{Layout, SharedCache, Tree};
 use compaction::Compactor;
 use hashbrown::HashMap;
 use lsm_tree::{AnyIngestion, Slice};
@@ -394,7 +394,14 @@ impl Index {
             return Err(other_format());
         }
         let lock = lock(dir).map_err(|error| failed(error.into()))?;
-        let tree = Arc::new(Tree::open(dir, cache_bytes, RUNS_BEFORE_COMPACTION).map_err(failed)?);
+        let layout = Layout {
+            runs_before_compaction: RUNS_BEFORE_COMPACTION,
+            table_bytes: 64 << 20,
+            block_bytes: 4 << 10,
+            restart_interval: 16,
+        };
+        let tree =
+            Arc::new(Tree::open(dir, SharedCache::new(cache_bytes), layout).map_err(failed)?);
         let progress = match tree.get(PROGRESS_KEY).map_err(failed)? {
             Some(value) => Progress::decode(&value).ok_or_else(other_format)?,
             None => Progress::default(),

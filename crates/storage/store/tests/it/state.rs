@@ -1,7 +1,9 @@
 //! Tests of the state store on a real disk, against the one in memory.
 
-use kanjo_cache::{Kind, Mark, MemoryStore, Read, StateStore, StoreError, has_expired};
-use kanjo_store::state::{DiskStore, stored_height};
+use kanjo_cache::{
+    Kind, Mark, MemoryStore, Part, Read, Search, StateStore, StoreError, has_expired,
+};
+use kanjo_store::state::{DiskStore, ScrubCursor, stored_height};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,9 +32,21 @@ fn open(dir: &Path) -> DiskStore {
 /// Writes `changes`. The time of a mark equals its height.
 fn write(store: &dyn StateStore, height: Option<u64>, changes: &Changes) {
     let mark = height.map(|height| Mark { height, time_ms: height });
-    let written = store
-        .write(mark, &mut |sink| changes.iter().try_for_each(|(key, it)| sink(key, it.as_deref())));
-    written.unwrap();
+    for part in Part::ALL {
+        let own = || changes.iter().filter(|(key, _)| Part::of(key) == part);
+        if part == Part::Rows || own().next().is_some() {
+            let written = store.write(part, mark, &mut |sink| {
+                own().try_for_each(|(key, value)| sink(key, value.as_deref()))
+            });
+            written.unwrap();
+        }
+    }
+}
+
+/// Returns the entries of all parts, which have only the kinds of these tests.
+fn entries(store: &DiskStore) -> Vec<(Vec<u8>, Vec<u8>)> {
+    let firsts = [FIRST, &[Kind::Expiring as u8, 0], &[Kind::Expiring as u8, 1]];
+    firsts.iter().flat_map(|first| store.scan(first, usize::MAX).unwrap()).collect()
 }
 
 /// Returns the changes of a block: it replaces or removes half of the keys.
@@ -105,7 +119,9 @@ fn names(dir: &Path) -> Vec<PathBuf> {
 
 fn directory_of(files: &Files) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    fs::create_dir_all(dir.path().join("tree/tables")).unwrap();
+    for part in ["", "ids", "keys", "slots", "digests"] {
+        fs::create_dir_all(dir.path().join(part).join("tree/tables")).unwrap();
+    }
     files.iter().for_each(|(path, bytes)| fs::write(dir.path().join(path), bytes).unwrap());
     dir
 }
@@ -166,7 +182,7 @@ proptest! {
                 Step::Clear => store.clear().and(model.clear()).unwrap(),
             }
             assert_equal(&store, &model, &format!("after step {now}"));
-            let mut live = store.scan(FIRST, usize::MAX).unwrap();
+            let mut live = entries(&store);
             live.retain(|(key, value)| !has_expired(key, value, model.height().unwrap_or(0)));
             prop_assert!(live == model.entries(), "only what has expired may be dropped");
         }
@@ -176,11 +192,16 @@ proptest! {
 #[test]
 fn a_batch_of_reads_and_a_scrub_in_steps_cover_everything() {
     let (_dir, store, model) = sample();
-    let reads = (0..=u8::MAX).map(|it| Read { key: key(2 + it / 4), or_below: it % 2 == 0 });
+    let searches = [Search::Exact, Search::OrBelow, Search::Below].into_iter().cycle();
+    let reads =
+        (0..=u8::MAX).zip(searches).map(|(it, search)| Read { key: key(2 + it / 4), search });
     let reads = Vec::from_iter(reads);
     assert!(store.read_all(&reads).unwrap() == model.read_all(&reads).unwrap());
-    let steps = std::iter::successors(Some(FIRST.to_vec()), |from| store.scrub(from, 1).unwrap());
-    assert_eq!(steps.count(), model.entries().len() + 1);
+    write(&store, Some(6), &[(vec![Kind::Groups as u8, 1], Some(vec![1]))].into());
+    let start = Some(ScrubCursor::default());
+    let steps = std::iter::successors(start, |from| store.scrub(from, 1).unwrap());
+    // Two trees have a record of their own, and reaching the end of a tree is a step too.
+    assert_eq!(steps.count(), model.entries().len() + 1 + 2 + Part::ALL.len() + 1);
 }
 
 #[test]
@@ -290,7 +311,7 @@ fn a_kill_in_any_phase_of_a_write_or_compaction_leaves_the_old_or_the_new_state(
 fn a_failed_write_and_a_stopped_compaction_leave_no_file_and_can_be_repeated() {
     let (dir, store, model) = sample();
     let before = files(dir.path());
-    let failed = store.write(Some(Mark { height: 6, time_ms: 6 }), &mut |sink| {
+    let failed = store.write(Part::Rows, Some(Mark { height: 6, time_ms: 6 }), &mut |sink| {
         block(6).iter().try_for_each(|(key, value)| sink(key, value.as_deref()))?;
         Err(StoreError::unavailable("the disk is full"))
     });
@@ -311,7 +332,7 @@ fn a_failed_write_and_a_stopped_compaction_leave_no_file_and_can_be_repeated() {
 #[test]
 fn old_files_and_expired_entries_do_not_pile_up() {
     // Without its owner's compactions, a write does them.
-    for (is_compacted, files_max) in [(true, 16), (false, 32)] {
+    for (is_compacted, files_max) in [(true, 36), (false, 72)] {
         let dir = tempfile::tempdir().unwrap();
         let store = open(dir.path());
         for height in 1..=80u8 {
@@ -327,12 +348,15 @@ fn old_files_and_expired_entries_do_not_pile_up() {
         }
         let expiring = store.scan(&[Kind::Expiring as u8], usize::MAX).unwrap().len();
         assert!((3..20).contains(&expiring), "{expiring} entries");
-        let old = names(dir.path());
+        let old = Vec::from_iter(
+            names(dir.path()).into_iter().filter(|it| it.iter().any(|it| it == "tables")),
+        );
         store.clear().unwrap();
-        write(&store, Some(1), &block(1));
+        let key = (vec![Kind::Expiring as u8, 1], Some(u64::MAX.to_le_bytes().to_vec()));
+        write(&store, Some(1), &block(1).into_iter().chain([key]).collect());
         compact(&store).unwrap();
         let kept = names(dir.path()).into_iter().filter(|name| old.contains(name));
-        assert_eq!(Vec::from_iter(kept), ["height", "tree/current", "verified"].map(PathBuf::from));
+        assert_eq!(Vec::from_iter(kept), Vec::<PathBuf>::new());
     }
 }
 
@@ -349,4 +373,39 @@ fn an_intact_table_from_another_store_is_not_used() {
     std::fs::copy(other.path().join(&table), own.path().join(&table)).unwrap();
     let (store, damage) = DiskStore::open(own.path(), 0).unwrap();
     assert!(matches!(damage, Some(StoreError::Damaged(_))) && store.height().is_none());
+}
+
+#[test]
+fn a_part_may_be_newer_than_the_rows_but_not_older() {
+    let dir = tempfile::tempdir().unwrap();
+    let [old, new] = [1, 2].map(|height| {
+        let id = (vec![Kind::Expiring as u8, 0, height], Some(u64::MAX.to_le_bytes().to_vec()));
+        write(
+            &open(dir.path()),
+            Some(height.into()),
+            &block(height).into_iter().chain([id]).collect(),
+        );
+        files(dir.path())
+    });
+    let mixed = |ids: &Files, rest: &Files| {
+        let ids = ids.clone().into_iter().filter(|(path, _)| path.starts_with("ids"));
+        let rest = rest.clone().into_iter().filter(|(path, _)| !path.starts_with("ids"));
+        let dir = directory_of(&ids.chain(rest).collect());
+        let (store, damage) = DiskStore::open(dir.path(), 0).unwrap();
+        (store.height(), store.reach(), damage.is_some())
+    };
+    assert_eq!(mixed(&new, &old), (Some(1), Some(2), false));
+    assert_eq!(mixed(&old, &new), (None, None, true));
+    assert_eq!(mixed(&Files::new(), &new).0, None);
+    assert_eq!(mixed(&new, &Files::new()).1, None, "what is left of a first flush is removed");
+}
+
+#[test]
+fn the_loss_of_a_part_that_was_written_without_a_mark_is_noticed() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = (vec![Kind::Expiring as u8, 1], Some(u64::MAX.to_le_bytes().to_vec()));
+    write(&open(dir.path()), None, &[key].into());
+    write(&open(dir.path()), Some(1), &block(1));
+    fs::remove_dir_all(dir.path().join("keys")).unwrap();
+    assert!(matches!(DiskStore::open(dir.path(), 0).unwrap().1, Some(StoreError::Damaged(_))));
 }
