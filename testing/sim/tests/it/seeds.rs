@@ -148,7 +148,7 @@ fn acknowledging_before_the_certificate_is_detected() {
 
 #[test]
 fn a_missing_rollback_is_detected() {
-    assert_detected(InjectedBug::NoRollback, 26..46, "state differs from the header it released");
+    assert_detected(InjectedBug::NoRollback, 42..62, "state differs from the header it released");
 }
 
 #[test]
