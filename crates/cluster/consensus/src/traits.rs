@@ -39,8 +39,9 @@ pub trait ProposalSigner: Send + Sync {
         requests: Vec<ProposalRequest>,
     ) -> BoxFuture<'static, Result<Vec<[u8; 64]>, ProposalSignerError>>;
 
-    /// Returns whether signing is blocked on an unreachable sentinel. Raft then sends no heartbeats,
-    /// so that another node takes over, and rejects incoming RPCs instead of queueing them.
+    /// Returns whether signing is blocked on an unreachable sentinel. Raft then sends no
+    /// heartbeats, so that another node takes over, and rejects incoming RPCs instead of queueing
+    /// them.
     fn is_blocked(&self) -> bool {
         false
     }

@@ -23,7 +23,7 @@ pub enum FastPath {
     BatchVerification,
     /// The cache of decompressed keys. The reference is `curve25519-dalek`, for every use of a key.
     KeyCache,
-    /// Batch execution and other shortcuts for simple transfers. The reference is the general code,
+    /// Batch execution and other shortcuts for payments. The reference is the general code,
     /// one transaction at a time.
     SimpleTransfers,
     /// Rows that are looked up ahead of execution. The reference looks up each row when it is used.

@@ -6,7 +6,8 @@
 //!          block ◀┤         └─ 16–31 ◀─┼─ block     the join names all three as parents
 //!                 └─ 32–63 ◀── 32–63 ◀─┘
 //! ```
-//! A sub-chain is a range of the 64 partitions, and holds the transactions whose authors are in it.
+//! A sub-chain is a range of the 64 partitions, and holds the transactions whose
+//! [payers](crate::stored::Entry::partition) are in it.
 //! Its [`SubBlock`] at each height is part of that height's header, so the sub-chains advance in
 //! step and one certificate makes them all final. A payment from one sub-chain to another is one
 //! transaction, and therefore atomic.
@@ -40,7 +41,7 @@ pub struct SubBlock {
     /// Hashes of the previous height's sub-blocks that share a partition with this one, or of its
     /// header if the chain was not split.
     pub parents: Vec<Hash>,
-    /// Number of the block's transactions whose authors are in these partitions.
+    /// Number of the block's transactions that belong to these partitions.
     pub transactions: u32,
     /// RFC 6962 root over the hashes of their transaction records, in block order.
     pub transactions_root: Hash,

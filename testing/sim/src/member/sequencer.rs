@@ -87,8 +87,7 @@ impl Member {
         let keys = ledger.author_keys(prepared.transaction());
         let (record, cost) =
             (keys.as_ref().map(AuthorKeys::record), estimate_us(prepared.transaction()));
-        let mut batch = vec![(prepared, keys)];
-        ledger.resolve_reads(&mut batch);
+        let batch = vec![(prepared, keys)];
         let Some(checked) = verify(batch).pop() else { unreachable!("one result per transaction") };
         Ok((Item::new(checked, record), cost))
     }

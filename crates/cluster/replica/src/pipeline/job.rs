@@ -36,7 +36,7 @@ impl CheckedJob {
         self.items = Vec::new().into_iter();
     }
 
-    /// Returns whether no transaction is more than a single transfer.
+    /// Returns whether no transaction is more than a [payment](kanjo_ledger::is_payment).
     pub(crate) fn is_all_transfers(&self) -> bool {
         self.estimate_us <= TRANSFER_US
     }
@@ -133,6 +133,10 @@ impl NeedsRecheck {
     }
 }
 
+/// The longest chain of reads that depend on each other: a balance that turns out to be new, its
+/// wallet, and the entry of that wallet's owner in an index.
+const PREFETCH_ROUNDS: usize = 3;
+
 /// Reads from the state store what `transactions` will need, and returns a read lock on the ledger.
 /// No lock is held while the disk works. For `limits`, see [`kanjo_ledger::State::predict_reads`].
 pub fn prefetch<'a, 't>(
@@ -148,12 +152,14 @@ pub fn prefetch<'a, 't>(
         ledger
     };
     let mut prefetch = Prefetch::default();
-    let locked = name(&mut prefetch);
-    if prefetch.is_empty() {
-        return locked;
+    for _ in 0..PREFETCH_ROUNDS {
+        let locked = name(&mut prefetch);
+        if prefetch.is_empty() {
+            return locked;
+        }
+        drop(locked);
+        prefetch.read();
     }
-    drop(locked);
-    prefetch.read();
     name(&mut prefetch)
 }
 

@@ -38,6 +38,9 @@ const CONTENTION: Duration = Duration::from_secs(1);
 /// Estimates the execution time of a transaction, in microseconds. It is pessimistic where the cost
 /// depends on the state. What a connection's transactions really cost corrects it upwards.
 pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
+    if kanjo_ledger::is_payment(&transaction.body) {
+        return TRANSFER_US;
+    }
     let of = |operation: &Operation| match operation.cost() {
         Cost::Transfer => TRANSFER_US,
         Cost::Ordinary => 50,

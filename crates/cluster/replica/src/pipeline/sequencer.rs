@@ -794,6 +794,11 @@ impl<E: Environment> Sequencer<E> {
     fn execute_in_parallel(&mut self, context: BlockContext, turns: &mut [Turn]) {
         let mut ledger = self.ledger.write();
         let position = narrow(self.open.entries.len(), "blocks are bounded");
+        // A busy author's budget is known only once it has been checked in this block. If it is
+        // used up, the run ends there, and the transaction is refused in its own turn.
+        for first in turns.iter().filter_map(|turn| turn.job.items.as_slice().first()?.verified()) {
+            let _ = self.growth.check(&ledger, first.prepared(), context);
+        }
         let items = turns.iter().flat_map(|turn| turn.job.items.as_slice());
         let run = items.map_while(|item| within_budget(&self.growth, item, context));
         let parallelism =

@@ -56,17 +56,19 @@ impl Splitter {
         self.window_start + WINDOW
     }
 
-    /// Counts the entries that changed exactly two existing balances. Others cannot be executed in
-    /// parallel, so they are no reason to split.
+    /// Counts the payments between two existing balances, which may have a fee and an external id.
+    /// Other entries cannot be executed in parallel, so they are no reason to split.
     pub(crate) fn count(&mut self, entries: &[Entry]) {
         if self.policy.sub_chains_max < 2 {
             return;
         }
         for entry in entries {
-            if let [payer, payee] = entry.rows.as_slice()
+            let first_state = entry.rows.iter().take_while(|row| row.state().is_none()).count();
+            if let Some([payer, payee] | [payer, payee, _]) = entry.rows.get(first_state..)
+                && first_state <= 1
                 && payer.implied
                 && payee.state().is_some_and(|state| state.version > 1)
-                && let Some(count) = self.payments.get_mut(usize::from(entry.author_partition()))
+                && let Some(count) = self.payments.get_mut(usize::from(entry.partition()))
             {
                 *count += 1;
             }

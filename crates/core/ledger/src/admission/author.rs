@@ -8,6 +8,7 @@
 
 use super::{bad_signature, unknown_author};
 use crate::state::State;
+use crate::state::windows::IdKey;
 use borsh::BorshDeserialize;
 use kanjo_types::access::KeySignature;
 use kanjo_types::outcome::Refusal;
@@ -74,7 +75,7 @@ impl ClaimedAuthor {
     /// # Errors
     /// [`Refusal::AlreadyUsed`], whatever has become of the author's keys.
     pub fn key_in(&self, state: &State) -> Result<Option<PublicKey>, RefusalError> {
-        if state.windows.has_id(&self.id, state.time_ms()) {
+        if state.windows.has_id(IdKey::new(&self.id, self.valid_until_ms), state.time_ms()) {
             return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
         }
         let keys = state.users().get(&self.author).map(|row| row.access.keys());

@@ -5,20 +5,21 @@ mod author;
 mod ethereum;
 mod evidence;
 pub(crate) mod netting;
+mod reads;
 
 pub use author::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
+pub(crate) use reads::Payment;
+pub use reads::is_payment;
 
 use crate::ops::money::refund::evidence_height;
 use crate::state::State;
-use crate::state::resolved::ResolvedReads;
-use crate::state::windows::Fingerprint;
+use crate::state::resolved::Generation;
+use crate::state::windows::{Fingerprint, IdKey};
 use bytes::Bytes;
-use kanjo_cache::Prefetch;
 use kanjo_types::access::KeySignature;
 use kanjo_types::codec::{DENSE_RATIO, DecodeError};
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::outcome::Refusal;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
@@ -27,8 +28,8 @@ use kanjo_types::transaction::{
     TRANSACTION_DECODED_BYTES_MAX,
 };
 use kanjo_types::{
-    Access, ChainId, Hash, Operation, PublicKey, TokenId, TransactionBody, TransactionId, UserId,
-    WalletId, codec, stored,
+    Access, ChainId, Hash, Operation, PublicKey, TransactionBody, TransactionId, UserId, codec,
+    stored,
 };
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -46,6 +47,8 @@ pub struct PreparedTransaction {
     pub(crate) is_bulky: bool,
     /// Boxed, because most transactions have no idempotency key.
     fingerprint: Option<Box<Fingerprint>>,
+    /// The key of a payment's external id, which takes a hash to compute.
+    external_id: Option<Box<RowKey>>,
 }
 
 impl PreparedTransaction {
@@ -68,6 +71,10 @@ impl PreparedTransaction {
 
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
         self.fingerprint.as_deref()
+    }
+
+    pub(crate) fn id_key(&self) -> IdKey {
+        IdKey::new(&self.id, self.transaction.body.valid_until_ms)
     }
 
     /// Returns the transaction id, which is the digest of the signed body.
@@ -100,7 +107,8 @@ impl PreparedTransaction {
 pub struct VerifiedTransaction {
     prepared: PreparedTransaction,
     signers: Signers,
-    resolved: ResolvedReads,
+    /// The generation in which the signers were looked up.
+    generation: Generation,
     headers: Vec<(u64, Hash)>,
 }
 
@@ -116,14 +124,8 @@ impl VerifiedTransaction {
         &self.signers
     }
 
-    /// Returns the keys of the two wallet states of a single transfer, if both existed at
-    /// admission.
-    pub(crate) fn resolved_states(&self) -> Option<[(WalletId, TokenId); 2]> {
-        transfer_states(&self.prepared).filter(|_| self.resolved.wallets.is_some())
-    }
-
-    pub(crate) fn resolved(&self) -> &ResolvedReads {
-        &self.resolved
+    pub(crate) fn generation(&self) -> Generation {
+        self.generation
     }
 
     /// Returns the header hashes against which the transaction's evidence is checked.
@@ -224,7 +226,17 @@ impl DecodedTransaction {
         let proofs = proofs + evidence::cost_ms(&transaction);
         let proofs = proofs + usize::from(transaction.body.ethereum().is_some());
         let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
-        Ok(PreparedTransaction { raw, transaction, id, witness, proofs, is_bulky, fingerprint })
+        let external_id = reads::external_id_of_payment(&transaction.body).map(Box::new);
+        Ok(PreparedTransaction {
+            raw,
+            transaction,
+            id,
+            witness,
+            proofs,
+            is_bulky,
+            fingerprint,
+            external_id,
+        })
     }
 }
 
@@ -343,13 +355,13 @@ pub struct AuthorKeys {
     /// The point-decompression hint of the author's key, if the author has a single key.
     hint: KeyHint,
     signers: Signers,
-    pub(crate) resolved: ResolvedReads,
+    generation: Generation,
 }
 
 impl AuthorKeys {
-    fn one(access: Access, hint: KeyHint, author: SignerRecord, resolved: ResolvedReads) -> Self {
+    fn one(access: Access, hint: KeyHint, author: SignerRecord, generation: Generation) -> Self {
         let (access, signers) = (smallvec::smallvec![access], smallvec::smallvec![author]);
-        Self { access, hint, signers, resolved }
+        Self { access, hint, signers, generation }
     }
 
     /// Returns the decompression hint if the transaction needs only one signature, by a single-key
@@ -395,15 +407,6 @@ impl AuthorKeys {
     }
 }
 
-/// Returns the keys of the payer's and the payee's wallet state, if `prepared` is a single
-/// transfer.
-fn transfer_states(prepared: &PreparedTransaction) -> Option<[(WalletId, TokenId); 2]> {
-    match prepared.transaction.body.operations[..] {
-        [Operation::Transfer { token, from, to, .. }] => Some([(from, token), (to, token)]),
-        _ => None,
-    }
-}
-
 /// Returns the record hash of a single signer, or a digest of the record hashes of several.
 pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
     match signers {
@@ -430,13 +433,11 @@ impl State {
         Some(keys)
     }
 
-    /// Looks up the keys that must have signed each transaction, and pre-resolves the reads of its
-    /// execution.
+    /// Looks up the keys that must have signed each transaction.
     pub fn look_up(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
-        for (prepared, keys) in &mut *batch {
+        for (prepared, keys) in batch {
             *keys = self.author_keys(prepared.transaction());
         }
-        self.resolve_reads(batch);
     }
 
     /// Returns the author's keys, without those of other parties.
@@ -448,12 +449,12 @@ impl State {
                 access: SmallVec::new(),
                 hint: KeyHint::default(),
                 signers: smallvec::smallvec![SignerRecord { record: Hash::ZERO, user: None }],
-                resolved: self.empty_reads(),
+                generation: self.generation(),
             });
         }
         if let Some(row) = self.users().get(&body.author) {
             let author = SignerRecord { record: row.hash, user: Some(row.id) };
-            return Some(AuthorKeys::one(row.access.clone(), row.hint, author, self.empty_reads()));
+            return Some(AuthorKeys::one(row.access.clone(), row.hint, author, self.generation()));
         }
         match body.operations.first() {
             Some(Operation::CreateUser { access, number })
@@ -461,66 +462,10 @@ impl State {
                     && UserId::derive(self.chain(), access, *number) == body.author =>
             {
                 let author = SignerRecord { record: Hash::ZERO, user: None };
-                Some(AuthorKeys::one(
-                    access.clone(),
-                    KeyHint::default(),
-                    author,
-                    self.empty_reads(),
-                ))
+                Some(AuthorKeys::one(access.clone(), KeyHint::default(), author, self.generation()))
             }
             _ => None,
         }
-    }
-
-    /// Names to `prefetch` what admitting a transaction at ledger time `time_ms` will read, and
-    /// what its operations will probably read if it has at most `operations_max`.
-    pub fn predict_reads(
-        &self,
-        transaction: &PreparedTransaction,
-        time_ms: u64,
-        operations_max: usize,
-        prefetch: &mut Prefetch,
-    ) {
-        let body = &transaction.transaction().body;
-        self.users().prefetch(&body.author, prefetch);
-        self.auxiliary(Table::Quotas).prefetch(&RowKey::user(body.author), prefetch);
-        self.windows.prefetch(&transaction.id, transaction.fingerprint(), time_ms, prefetch);
-        for operation in body.operations.iter().filter(|_| body.operations.len() <= operations_max)
-        {
-            for state in operation.touches().into_iter().flatten() {
-                self.states().prefetch(&state, prefetch);
-                self.wallets().prefetch(&state.0, prefetch);
-            }
-            if let Some((LabelTarget::Operation(_), label)) = operation.as_label()
-                && let Some(id) = label.external_id
-            {
-                let key = RowKey::external_id(LabelKind::Payment, id, body.author);
-                self.auxiliary(Table::ExternalIds).prefetch(&key, prefetch);
-            }
-        }
-    }
-
-    /// Pre-resolves the wallets of the single-transfer transactions in `batch`.
-    pub fn resolve_reads(&self, batch: &mut [(PreparedTransaction, Option<AuthorKeys>)]) {
-        for (prepared, keys) in batch {
-            if let Some((states, keys)) = transfer_states(prepared).zip(keys.as_mut())
-                && self.is_current(&keys.resolved)
-                && states.iter().all(|key| self.states().contains(key))
-            {
-                let [payer, payee] = states.map(|(wallet, _)| self.resolve_wallet(wallet));
-                keys.resolved.wallets = payer.zip(payee).map(Into::into);
-            }
-        }
-    }
-
-    /// Loads what admitting a few hundred transactions will read into the CPU cache.
-    pub fn warm(&self, transactions: &[&PreparedTransaction]) {
-        let transactions = transactions.iter().copied();
-        self.users().warm(transactions.clone().map(|it| it.transaction.body.author));
-        self.windows.warm(transactions.clone().map(|it| (it.id, it.fingerprint())));
-        let states = transactions.filter_map(transfer_states).flatten();
-        self.states().warm(states.clone());
-        self.wallets().warm(states.map(|(wallet, _)| wallet));
     }
 
     /// Checks that no signer of a transaction is suspended. This takes one look-up per signer, so
@@ -702,8 +647,8 @@ impl Iterator for VerificationResults {
         });
         let (prepared, keys) = self.list.next()?;
         Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
-            Ok(AuthorKeys { signers, resolved, .. }) => {
-                Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
+            Ok(AuthorKeys { signers, generation, .. }) => {
+                Ok(VerifiedTransaction { prepared, signers, generation, headers: Vec::new() })
             }
             Err(refused) => Err(Box::new(SignatureMismatch { refused, prepared })),
         })
@@ -736,8 +681,8 @@ pub fn verify_one(
     let keys = keys.ok_or_else(unknown_author)?;
     verify_again(&prepared, &keys)?;
     check_proofs(&prepared)?;
-    let AuthorKeys { signers, resolved, .. } = keys;
-    Ok(VerifiedTransaction { prepared, signers, resolved, headers: Vec::new() })
+    let AuthorKeys { signers, generation, .. } = keys;
+    Ok(VerifiedTransaction { prepared, signers, generation, headers: Vec::new() })
 }
 
 /// Verifies the signatures of one transaction again, for use when a signer's keys changed between

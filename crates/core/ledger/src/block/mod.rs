@@ -74,7 +74,7 @@ pub fn sub_blocks(parent: &Header, sub_chains: SubChains, entries: &[Entry]) -> 
     }
     let mut hashes = vec![Vec::new(); sub_chains.count()];
     for entry in entries {
-        let own = hashes.get_mut(sub_chains.index_of(entry.author_partition()));
+        let own = hashes.get_mut(sub_chains.index_of(entry.partition()));
         guaranteed(own, "the sub-chains cover all partitions").push(entry.hash);
     }
     let parent_hash = parent.hash();

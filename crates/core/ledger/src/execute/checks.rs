@@ -35,7 +35,7 @@ impl State {
     pub(super) fn accept(&mut self, block: BlockContext, prepared: &PreparedTransaction) {
         let body = &prepared.transaction().body;
         if body.ethereum().is_none() {
-            self.remember_id(&prepared.id(), body.valid_until_ms);
+            self.remember_id(prepared.id_key());
         }
         self.executed_height = block.height;
     }
@@ -87,7 +87,7 @@ impl State {
             return Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"));
         }
         self.check_within_replay_window(body, time_ms)?;
-        if self.windows.has_id(&transaction.id(), time_ms) {
+        if self.windows.has_id(transaction.id_key(), time_ms) {
             return Err(RefusalError::new(Refusal::AlreadyUsed, "id"));
         }
         self.check_not_suspended(body)?;
@@ -140,7 +140,7 @@ impl State {
 
     /// Returns `true` if the signatures were verified against the signers' current records.
     pub(crate) fn are_signers_current(&self, transaction: &VerifiedTransaction) -> bool {
-        let is_unchanged = self.is_current(transaction.resolved());
+        let is_unchanged = self.is_current(transaction.generation());
         let is_current = |signer: &SignerRecord| {
             let is_latest =
                 |user| self.users().get(&user).is_some_and(|it| it.hash == signer.record);

@@ -1,49 +1,52 @@
-//! Parallel execution: each [sub-chain](kanjo_types::sub_chain) executes its payers' transfers on a
-//! thread of its own.
+//! Parallel execution: each [sub-chain](kanjo_types::sub_chain) executes its payers'
+//! [payments](crate::is_payment) on a thread of its own.
 //!
 //! ```text
 //!  run:  a→b  c→d  b→e  f→g         1. admit in order, which fixes the positions
 //!  wave 1:  a→b │ c→d  f→g          2. each sub-chain applies the rules and hashes the records
 //!  wave 2:      │ b→e               3. install the wave's rows, and go on with the next wave
 //! ```
-//! A transfer names the only two rows that it can change, so its conflicts are known in advance, as
-//! in Calvin (Thomson et al., SIGMOD 2012). Its *wave* is the first after those of all earlier
-//! transfers that share a row with it. Nothing is locked, aborted or reordered.
+//! A payment's [footprint](State::footprint) is known in advance, and so are its conflicts, as in
+//! Calvin (Thomson et al., SIGMOD 2012). Its *wave* is the first after those of all earlier
+//! payments that share a row with it. Nothing is locked, aborted or reordered.
 //!
-//! Transfers with a fee are excluded. The record of each contains the hash of the fee receiver's
-//! previous state, so they form one serial chain. So are transfers under limits per user, which
-//! read the other wallets of both users, and those in a token with credit outstanding, which can
-//! change the record of a debt.
+//! The record of a payment with a fee contains the hash of the fee receiver's previous state. Such
+//! a payment is therefore in no earlier wave than the one before it, and the caller's thread hashes
+//! the records of its wave. The sub-chains apply the rules and hash the journals.
 //!
 //! # Invariants
 //! - The results equal those of calling [`Ledger::execute`] on the same transactions one by one,
 //!   for every split and every interleaving of the threads.
 //! - Tasks only read the tables. Debit and credit are installed together, by the caller's thread.
 
-use crate::admission::{PreparedTransaction, VerifiedTransaction};
-use crate::execute::batch::{BATCH_MAX, TransferBatch};
+use crate::admission::{Payment, VerifiedTransaction};
+use crate::execute::batch::{BATCH_MAX, Footprint, PaymentBatch, hash_records};
 use crate::execute::{Attempt, Ledger};
 use crate::state::{BlockContext, State};
 use crate::transaction::log_budget::failure_charge;
 use crate::transaction::write_set::WriteSet;
-use crate::work::{self, OPERATION};
-use hashbrown::HashMap;
+use crate::work::{self, BLOCK_WEIGHT_MAX, BLOCK_WORK_MAX, OPERATION, ROW_SCANNED};
+use hashbrown::{HashMap, HashSet};
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Amount, Hash, Operation, TokenId, WalletId};
+use kanjo_types::{Hash, TokenId};
 
-type StateKey = (WalletId, TokenId);
+/// More than the work of a payment's three operations, its fee and its external id.
+const PAYMENT_WORK_MAX: usize = 8 * OPERATION;
+/// Under limits per user, a payment runs in parallel only if its two users have at most this many
+/// wallets. They are counted in advance, and nobody is charged for that.
+const WALLETS_MAX: usize = 16;
 
 /// Maximum length of a run. Readers of the ledger wait for it, about a millisecond.
 pub const PARALLEL_RUN_MAX: usize = 1_024;
 
 /// The threads on which sub-chains execute.
 pub trait SubChainThreads {
-    /// Returns the smallest number of transfers that is worth waking other threads for.
+    /// Returns the smallest number of payments that is worth waking other threads for.
     fn transfers_min(&self) -> usize;
     /// [Runs](SubChainTask::run) every task, in any order or concurrently, and waits for all.
     fn run(&self, tasks: &mut [SubChainTask<'_>]);
@@ -58,42 +61,96 @@ pub struct Parallelism<'a> {
     pub threads: &'a dyn SubChainThreads,
 }
 
-/// A transfer that has been admitted.
-struct ScheduledTransfer<'a> {
+/// A payment that can be part of a run.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
     transaction: &'a VerifiedTransaction,
+    payment: Payment<'a>,
+    footprint: Footprint,
+    /// A bound on its work, in units.
+    work_max: u64,
+}
+
+impl Candidate<'_> {
+    /// Returns the wallets or users that no other payment of its wave may have.
+    fn conflict_keys(&self) -> [([u8; 16], TokenId); 2] {
+        let [(payer, token), (payee, _)] = self.payment.states;
+        let ids = self.footprint.owners.map_or([payer.0, payee.0], |it| it.map(|owner| owner.0));
+        ids.map(|id| (id, token))
+    }
+}
+
+/// A payment that has been admitted.
+struct ScheduledPayment<'a> {
+    candidate: &'a Candidate<'a>,
     position: u32,
     author_record: Hash,
     wave: usize,
     sub_chain: usize,
 }
 
-/// One sub-chain's transfers of one wave.
+/// What some payments of a wave have produced.
+#[derive(Default)]
+struct Executed {
+    entries: Vec<Entry>,
+    work: u64,
+    weight: usize,
+}
+
+/// One sub-chain's payments of one wave.
 pub struct SubChainTask<'a> {
     state: &'a State,
     block: BlockContext,
-    transfers: &'a [ScheduledTransfer<'a>],
-    results: Vec<TransferBatch>,
+    payments: &'a [ScheduledPayment<'a>],
+    /// Whether the wave has fees, so that its records are hashed afterwards.
+    has_fees: bool,
+    executed: Executed,
 }
 
 impl SubChainTask<'_> {
-    /// Returns the number of transfers.
+    /// Returns the number of payments.
     #[must_use]
     pub fn transfers(&self) -> usize {
-        self.transfers.len()
+        self.payments.len()
     }
 
-    /// Executes the transfers.
+    /// Executes the payments.
     pub fn run(&mut self) {
+        let Self { state, block, payments, has_fees, executed } = self;
         let mut writes = WriteSet::default();
-        let run = |batch| self.state.run_transfers(&mut writes, self.block, batch);
-        self.results = self.transfers.chunks(BATCH_MAX).map(run).collect();
+        executed.entries.reserve(payments.len());
+        for payments in payments.chunks(BATCH_MAX) {
+            state.states().warm(payments.iter().flat_map(|it| it.candidate.payment.states));
+            let mut batch = PaymentBatch::with_capacity(payments.len());
+            for &ScheduledPayment { candidate, position, author_record, .. } in payments {
+                let Candidate { transaction, work_max, .. } = *candidate;
+                let failure = state.run_operations(&mut writes, *block, transaction, None);
+                assert!(writes.work.spent() <= work_max, "a payment's work has a known bound");
+                executed.work += writes.work.spent();
+                executed.weight += if failure.is_none() { writes.weight } else { 0 };
+                let attempt = Attempt { author_record, failure };
+                state.add_to_batch(
+                    &mut writes,
+                    &mut batch,
+                    *block,
+                    position,
+                    transaction,
+                    &attempt,
+                );
+            }
+            let mut entries = batch.hash_journals();
+            if !*has_fees {
+                hash_records(&mut entries);
+            }
+            executed.entries.append(&mut entries);
+        }
     }
 }
 
 impl Ledger {
-    /// Executes the longest prefix of `transactions` that consists of single transfers between
-    /// existing balances that use no other rows, up to [`PARALLEL_RUN_MAX`]. It ends
-    /// early if the block becomes full, or if failures could exhaust an author's log budget.
+    /// Executes the longest prefix of `transactions` that consists of [payments](crate::is_payment)
+    /// between existing balances, up to [`PARALLEL_RUN_MAX`]. It ends early if the block could
+    /// become full, or if failures could exhaust an author's log budget.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the chain is not split or
@@ -109,133 +166,110 @@ impl Ledger {
     }
 
     /// Not generic, so that it is compiled once, with this crate's optimisation level.
-    fn execute_parallel_dyn<'a>(
+    fn execute_parallel_dyn(
         &mut self,
         block: BlockContext,
         position: u32,
-        transactions: &mut dyn Iterator<Item = &'a VerifiedTransaction>,
+        transactions: &mut dyn Iterator<Item = &VerifiedTransaction>,
         Parallelism { sub_chains, threads }: Parallelism<'_>,
     ) -> Vec<Result<Entry, RefusalError>> {
         if !sub_chains.is_split() || !FastPath::SimpleTransfers.enter() {
             return Vec::new();
         }
-        // Positions are fixed before the results are known, so no failure may lead to a refusal.
-        let mut charges_max = 0;
-        let with_keys = |it: &'a VerifiedTransaction| {
-            let keys = self.parallel_keys(it, block.time_ms)?;
-            charges_max += failure_charge(it.prepared().raw().len());
-            let author = it.prepared().transaction().body.author;
-            self.has_log_budget(author, charges_max, block.time_ms).then_some((it, keys))
-        };
-        let run: Vec<_> = transactions.take(PARALLEL_RUN_MAX).map_while(with_keys).collect();
+        let run = self.candidates(transactions.take(PARALLEL_RUN_MAX), block.time_ms);
         if run.len() < threads.transfers_min() {
             return Vec::new();
         }
-        let (admissions, mut transfers) = self.state.admit_run(block, position, &run, sub_chains);
-        transfers.sort_unstable_by_key(|it| (it.wave, it.sub_chain, it.position));
-        let mut entries: Vec<Option<Entry>> = vec![None; transfers.len()];
-        let mut keep = |entry: Entry| {
-            let place = entries.get_mut((entry.record.position - position) as usize);
-            *guaranteed(place, "positions are consecutive") = Some(entry);
-        };
-        for wave in transfers.chunk_by(|a, b| a.wave == b.wave) {
-            for batch in self.run_wave(block, wave, threads) {
-                self.state.install_batch(batch).into_iter().for_each(&mut keep);
+        let (admissions, mut payments) = self.state.admit_run(block, position, &run, sub_chains);
+        payments.sort_unstable_by_key(|it| (it.wave, it.sub_chain, it.position));
+        let mut entries: Vec<Option<Entry>> = vec![None; payments.len()];
+        for wave in payments.chunk_by(|a, b| a.wave == b.wave) {
+            for executed in self.run_wave(block, wave, threads) {
+                self.state.changes.work += executed.work;
+                self.state.changes.weight += executed.weight;
+                for entry in executed.entries {
+                    self.state.install_states(&entry);
+                    let place = entries.get_mut((entry.record.position - position) as usize);
+                    *guaranteed(place, "positions are consecutive") = Some(entry);
+                }
             }
         }
         let mut entries = entries.into_iter();
-        let result =
-            |(admission, (transaction, _)): (Result<(), _>, &(&VerifiedTransaction, _))| {
-                admission?;
-                let mut entry = guaranteed(entries.next().flatten(), "every task was run");
-                let (prepared, has_failed) = (transaction.prepared(), !entry.result.is_ok());
-                let author = prepared.transaction().body.author;
-                if has_failed && !self.is_operator(&author) {
-                    let charge = failure_charge(prepared.raw().len());
-                    self.state.charge_failure(block, &mut entry, author, charge);
-                }
-                if let (Some(key), true) = (prepared.fingerprint(), has_failed) {
-                    self.state.windows.set_failure(key, &entry);
-                }
-                Ok(entry)
-            };
+        let result = |(admission, candidate): (Result<(), _>, &Candidate<'_>)| {
+            admission?;
+            let mut entry = guaranteed(entries.next().flatten(), "every task was run");
+            match entry.result.is_ok() {
+                true => self.state.install_external_id(&entry),
+                false => self.state.note_failure(block, candidate.transaction, &mut entry),
+            }
+            Ok(entry)
+        };
         admissions.into_iter().zip(&run).map(result).collect()
-    }
-
-    /// Executes a wave, which is sorted by sub-chain, without changing a table.
-    fn run_wave(
-        &mut self,
-        block: BlockContext,
-        wave: &[ScheduledTransfer<'_>],
-        threads: &dyn SubChainThreads,
-    ) -> Vec<TransferBatch> {
-        if wave.len() < threads.transfers_min() {
-            let run = |batch| self.state.run_transfers(&mut self.writes, block, batch);
-            return wave.chunks(BATCH_MAX).map(run).collect();
-        }
-        let task = |transfers| SubChainTask { state: self, block, transfers, results: Vec::new() };
-        let mut tasks: Vec<_> =
-            wave.chunk_by(|a, b| a.sub_chain == b.sub_chain).map(task).collect();
-        threads.run(&mut tasks);
-        tasks.into_iter().flat_map(|task| task.results).collect()
     }
 }
 
 impl State {
-    /// Returns the keys of the only two rows that a transaction can change, if there are such.
-    fn parallel_keys(
+    /// Returns the leading payments that can be one run. Positions are fixed before the results are
+    /// known, so no result may lead to the refusal of a later payment.
+    fn candidates<'a>(
         &self,
-        transaction: &VerifiedTransaction,
+        transactions: impl Iterator<Item = &'a VerifiedTransaction>,
         time_ms: u64,
-    ) -> Option<[StateKey; 2]> {
-        let operations = &transaction.prepared().transaction().body.operations;
-        let [Operation::Transfer { token, from, to, .. }] = operations.as_slice() else {
-            return None;
+    ) -> Vec<Candidate<'a>> {
+        let (mut work, mut weight) = (self.changes.work, self.changes.weight);
+        let (mut charges_max, mut external_ids) = (0, HashSet::new());
+        let candidate = |transaction: &'a VerifiedTransaction| {
+            let (prepared, footprint) =
+                (transaction.prepared(), self.footprint(transaction, time_ms)?);
+            let (payment, bytes) = (prepared.payment()?, prepared.raw().len());
+            let wallets = |owner| self.committed().wallets_of(owner, payment.states[0].1);
+            let wallets = footprint.owners.into_iter().flatten().flat_map(wallets);
+            let scanned =
+                Some(wallets.take(WALLETS_MAX + 1).count()).filter(|it| *it <= WALLETS_MAX)?;
+            let own_work = PAYMENT_WORK_MAX + ROW_SCANNED * scanned;
+            let work_max = (work::of_transaction(prepared.transaction(), bytes) + own_work) as u64;
+            charges_max += failure_charge(bytes);
+            let fits = work < BLOCK_WORK_MAX
+                && weight < BLOCK_WEIGHT_MAX
+                && payment.external_id.is_none_or(|key| external_ids.insert(key))
+                && self.has_log_budget(prepared.transaction().body.author, charges_max, time_ms);
+            work += work_max;
+            weight += usize::from(payment.external_id.is_some());
+            fits.then_some(Candidate { transaction, payment, footprint, work_max })
         };
-        let rules = self.tokens().get(token).and_then(|row| row.record.rules.as_deref());
-        let uses_other_rows = rules.is_some_and(|rules| {
-            let policy = rules.at(time_ms);
-            policy.fee.is_some() || policy.limits_per_user || rules.credit > Amount::ZERO
-        });
-        if uses_other_rows || from == to || !self.are_signers_current(transaction) {
-            return None;
-        }
-        let keys = [(*from, *token), (*to, *token)];
-        // A state exists until a rollback, which starts a new generation.
-        let were_found =
-            transaction.resolved_states().is_some() && self.is_current(transaction.resolved());
-        (were_found || keys.iter().all(|key| self.states().contains(key))).then_some(keys)
+        transactions.map_while(candidate).collect()
     }
 
     /// Admits a run in order and assigns the waves. No check here depends on a balance, so none
-    /// depends on the result of an earlier transfer.
+    /// depends on the result of an earlier payment.
     fn admit_run<'a>(
         &mut self,
         block: BlockContext,
         mut position: u32,
-        run: &[(&'a VerifiedTransaction, [StateKey; 2])],
+        run: &'a [Candidate<'a>],
         sub_chains: SubChains,
-    ) -> (Vec<Result<(), RefusalError>>, Vec<ScheduledTransfer<'a>>) {
+    ) -> (Vec<Result<(), RefusalError>>, Vec<ScheduledPayment<'a>>) {
         let mut admissions = Vec::with_capacity(run.len());
-        let mut transfers = Vec::with_capacity(run.len());
-        let mut last_waves: HashMap<StateKey, usize> = HashMap::with_capacity(2 * run.len());
-        for (transaction, keys) in run {
-            if self.is_block_full() {
-                break;
-            }
-            admissions.push(self.admit(block, transaction).map(|author_record| {
-                let prepared = transaction.prepared();
+        let mut payments = Vec::with_capacity(run.len());
+        let (mut last_waves, mut last_fee_wave) = (HashMap::with_capacity(2 * run.len()), 0);
+        for candidate in run {
+            admissions.push(self.admit(block, candidate.transaction).map(|author_record| {
+                let (prepared, keys) =
+                    (candidate.transaction.prepared(), candidate.conflict_keys());
                 self.accept(block, prepared);
-                self.changes.work += transfer_work(prepared);
                 // A repeat later in the run must find the key. A failure is filled in afterwards.
                 self.remember_outcome(block, position, prepared, None);
                 let earlier = keys.iter().filter_map(|key| last_waves.get(key));
-                let wave = earlier.max().map_or(0, |last| last + 1);
+                let mut wave = earlier.max().map_or(0, |last: &usize| last + 1);
+                if candidate.footprint.has_fee {
+                    wave = wave.max(last_fee_wave);
+                    last_fee_wave = wave;
+                }
                 last_waves.extend(keys.map(|key| (key, wave)));
-                let author = RowKey::user(prepared.transaction().body.author);
-                let sub_chain = sub_chains.index_of(author.partition());
-                transfers.push(ScheduledTransfer {
-                    transaction,
+                let [(payer, _), _] = candidate.payment.states;
+                let sub_chain = sub_chains.index_of(RowKey::wallet(payer).partition());
+                payments.push(ScheduledPayment {
+                    candidate,
                     position,
                     author_record,
                     wave,
@@ -244,37 +278,57 @@ impl State {
                 position += 1;
             }));
         }
-        (admissions, transfers)
+        (admissions, payments)
     }
 
-    fn run_transfers(
+    /// Executes and hashes a wave, which is sorted by sub-chain, without changing a table.
+    fn run_wave(
         &self,
-        writes: &mut WriteSet,
         block: BlockContext,
-        transfers: &[ScheduledTransfer<'_>],
-    ) -> TransferBatch {
-        self.states()
-            .warm(transfers.iter().filter_map(|it| it.transaction.resolved_states()).flatten());
-        let mut batch = TransferBatch::with_capacity(transfers.len());
-        for &ScheduledTransfer { transaction, position, author_record, .. } in transfers {
-            let failure = self.run_operations(writes, block, transaction, None);
-            let charged = transfer_work(transaction.prepared());
-            assert_eq!(writes.work.spent(), charged, "a transfer's work is known in advance");
-            self.add_to_batch(
-                writes,
-                &mut batch,
-                block,
-                position,
-                transaction,
-                &Attempt { author_record, failure },
-            );
+        wave: &[ScheduledPayment<'_>],
+        threads: &dyn SubChainThreads,
+    ) -> Vec<Executed> {
+        let has_fees = wave.iter().any(|it| it.candidate.footprint.has_fee);
+        let is_shared = wave.len() >= threads.transfers_min();
+        let task = |payments| SubChainTask {
+            state: self,
+            block,
+            payments,
+            has_fees,
+            executed: Executed::default(),
+        };
+        let parts = wave.chunk_by(|a, b| !is_shared || a.sub_chain == b.sub_chain);
+        let mut tasks: Vec<_> = parts.map(task).collect();
+        if is_shared {
+            threads.run(&mut tasks)
+        } else {
+            tasks.iter_mut().for_each(SubChainTask::run)
         }
-        batch.hash();
-        batch
+        let parts = tasks.into_iter().map(|task| task.executed);
+        if !has_fees {
+            return parts.collect();
+        }
+        let mut all = Executed { entries: Vec::with_capacity(wave.len()), work: 0, weight: 0 };
+        for Executed { entries, work, weight } in parts {
+            all.entries.extend(entries);
+            (all.work, all.weight) = (all.work + work, all.weight + weight);
+        }
+        all.entries.sort_by_cached_key(|entry| entry.record.position);
+        hash_records(&mut all.entries);
+        vec![all]
     }
-}
 
-/// Returns the whole price of a single transfer between existing balances without a fee.
-fn transfer_work(transfer: &PreparedTransaction) -> u64 {
-    (work::of_transaction(transfer.transaction(), transfer.raw().len()) + OPERATION) as u64
+    /// Charges a payment of a run that has failed, and corrects the outcome of its key.
+    fn note_failure(
+        &mut self,
+        block: BlockContext,
+        transaction: &VerifiedTransaction,
+        entry: &mut Entry,
+    ) {
+        let (prepared, body) = (transaction.prepared(), &transaction.prepared().transaction().body);
+        if !body.parties().iter().chain([&body.author]).any(|signer| self.is_operator(signer)) {
+            self.charge_failure(block, entry, body.author, failure_charge(prepared.raw().len()));
+        }
+        prepared.fingerprint().inspect(|key| self.windows.set_failure(key, entry));
+    }
 }

@@ -32,7 +32,6 @@ impl State {
         let mut tx = Transaction::begin(self, writes, context);
         tx.restriction = restriction;
         tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
-        tx.use_resolved_reads(transaction.resolved(), &body.operations);
         let mut failure = None;
         for (number, operation) in (0u32..).zip(&body.operations) {
             tx.begin_operation(number);

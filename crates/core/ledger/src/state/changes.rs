@@ -85,7 +85,6 @@ impl State {
             }
             Record::Wallet(wallet) => {
                 let change = self.wallets.put(WalletRow::new(wallet, hash, at), placement);
-                self.generation.renew_after(&change);
                 if let Some(undo) = undo {
                     undo.wallets.push(change);
                 }
@@ -145,10 +144,17 @@ impl State {
         at: PackedLocation,
         placement: Placement,
     ) {
-        let change = self.states.put(StateRow::new(state, hash, at), placement);
+        // The states of a snapshot cannot be searched until all of them are there.
+        let has_earlier = state.version > 1 && !matches!(placement, Placement::Restored { .. });
+        let earlier = has_earlier.then(|| self.states.get(&state.key())).flatten();
+        let summary = earlier.map(|row| row.summary);
+        let summary = summary.or_else(|| self.wallets.get(&state.wallet).map(WalletRow::summary));
+        // If a damaged block names no wallet, recovery reports the wrong state root.
+        let summary = summary.unwrap_or_default();
+        let change = self.states.put(StateRow::new(state, summary, hash, at), placement);
         let old = change.replaced().map(StateRow::worth);
         if old.is_none() {
-            self.index_owner(state.wallet, state.token);
+            self.index_owner(state.key(), summary.owner);
         }
         self.adjust_circulating(state.token, old.unwrap_or(0), state.net_position());
         if let Some(undo) = &mut self.undo {

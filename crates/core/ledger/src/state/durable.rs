@@ -20,6 +20,7 @@ use std::sync::Arc;
 struct Head {
     height: u64,
     time_ms: u64,
+    ids_until_ms: Option<u64>,
     circulating: Vec<u128>,
     /// The partitions of each table that have had rows.
     tables: Vec<Vec<(u16, PartitionHead)>>,
@@ -33,7 +34,8 @@ impl State {
         let Some(head) = storage.record_of::<Head>(Kind::LedgerHead) else { return state };
         state.tables_mut().zip(head.tables).for_each(|(table, it)| table.open_partitions(it));
         state.indexes = Indexes::new(&state.pool, head.indexes);
-        state.windows = Windows::new(&state.pool, &state.settings, Some(head.time_ms));
+        let keys_until_ms = state.settings.key_expiry_ms(head.time_ms);
+        state.windows = Windows::new(&state.pool, head.ids_until_ms, Some(keys_until_ms));
         state.circulating = head.circulating;
         state.recovered_to(head.height, head.time_ms);
         state.rebuild_membership();
@@ -59,6 +61,7 @@ impl State {
         let head = Head {
             height: self.executed_height,
             time_ms: self.time_ms,
+            ids_until_ms: self.windows.ids_until_ms,
             circulating: self.circulating.clone(),
             tables: self.tables_mut().map(|table| table.heads()).collect(),
             indexes: *self.indexes.0.head(),

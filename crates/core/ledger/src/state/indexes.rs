@@ -9,7 +9,7 @@
 //!   wrong, and readers skip it.
 
 use crate::state::State;
-use kanjo_cache::{Head, Kind, OrderedMap, Pool};
+use kanjo_cache::{Head, Kind, OrderedMap, Pool, Prefetch};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::policy::Amendments;
 use kanjo_types::record::auxiliary::{
@@ -236,14 +236,28 @@ impl Indexes {
 }
 
 impl State {
-    /// Indexes a wallet that has a state in `token`, if the token needs that.
-    pub(super) fn index_owner(&mut self, wallet: WalletId, token: TokenId) {
-        if self.tokens.get(&token).is_some_and(|row| may_limit_users(&row.record))
-            && let Some(row) = self.wallets.get(&wallet)
-        {
-            let parts = [&token.0.to_be_bytes()[..], &row.owner.0];
-            self.indexes.0.insert(entry(Index::Owners, &parts, 0, RowKey::wallet(wallet)), ());
+    /// Returns the entry of a wallet's state in the index of owners, if its token needs that.
+    fn owner_entry(&self, (wallet, token): (WalletId, TokenId), owner: UserId) -> Option<Entry> {
+        self.tokens.get(&token).filter(|row| may_limit_users(&row.record))?;
+        Some(entry(Index::Owners, &[&token.0.to_be_bytes(), &owner.0], 0, RowKey::wallet(wallet)))
+    }
+
+    /// Indexes a wallet that has got a state.
+    pub(super) fn index_owner(&mut self, state: (WalletId, TokenId), owner: UserId) {
+        if let Some(entry) = self.owner_entry(state, owner) {
+            self.indexes.0.insert(entry, ());
         }
+    }
+
+    /// Names to `prefetch` what adding the first version of a wallet's state will read.
+    pub(crate) fn prefetch_new_state(
+        &self,
+        state: (WalletId, TokenId),
+        owner: UserId,
+        prefetch: &mut Prefetch,
+    ) {
+        self.states.prefetch_new(&state, prefetch);
+        self.owner_entry(state, owner).inspect(|it| self.indexes.0.prefetch_new(it, prefetch));
     }
 
     /// Returns the keys of a client's bindings whose sync is due at `time_ms`. Those whose last

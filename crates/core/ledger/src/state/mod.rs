@@ -72,7 +72,7 @@ pub struct State {
     symbols: BTreeMap<String, TokenId>,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
     circulating: Vec<u128>,
-    /// The generation of `users` and `wallets`, which invalidates pre-resolved reads.
+    /// The generation of `users`.
     generation: Generation,
 
     /// The time of the latest block. Ids expire by this time, so it must never decrease.
@@ -91,7 +91,7 @@ impl State {
     fn with_settings(settings: Arc<Settings>, pool: Pool) -> Self {
         Self {
             membership: Arc::clone(&settings.genesis_membership),
-            windows: Windows::new(&pool, &settings, None),
+            windows: Windows::new(&pool, None, None),
             settings,
             users: Table::new(record::Table::Users, &pool),
             wallets: Table::new(record::Table::Wallets, &pool),

@@ -64,7 +64,8 @@ pub(super) struct PastRows<R: Row> {
     table: record::Table,
     /// Returns this table of the current state.
     current: fn(&State, record::Table) -> &Table<R>,
-    convert: fn(RowKey, Version) -> Option<R>,
+    /// Converts an earlier version of the given row.
+    convert: fn(R, Version) -> Option<R>,
     loaded: FrozenMap<[u8; 32], Box<Option<R>>>,
 }
 
@@ -83,7 +84,7 @@ impl<R: Row> PastRows<R> {
         }
         let newest = (row.location(), row.hash());
         let version = self.archive.version_before((self.table, key), newest, self.bound)?;
-        Some(guaranteed((self.convert)(key, version), "a version is of its row's table"))
+        Some(guaranteed((self.convert)(row, version), "a version is of its row's table"))
     }
 
     /// Returns the rows of a partition with keys from `first` to `last`, in key order.
@@ -111,7 +112,7 @@ impl Basis<'_> {
         &self,
         past: &mut Table<R>,
         current: fn(&State, record::Table) -> &Table<R>,
-        convert: fn(RowKey, Version) -> Option<R>,
+        convert: fn(R, Version) -> Option<R>,
     ) {
         let (archive, bound, table) = (self.archive.clone(), self.bound, past.table());
         let rows = PastRows { archive, bound, table, current, convert, loaded: FrozenMap::new() };
@@ -152,15 +153,27 @@ impl State {
         basis.attach(
             &mut past.states,
             |state, _| &state.states,
-            |_, it| match &it.record {
-                Record::WalletState(state) => Some(StateRow::new(state, it.hash, it.at.into())),
+            |newest, it| match &it.record {
+                Record::WalletState(state) => {
+                    Some(StateRow::new(state, newest.summary, it.hash, it.at.into()))
+                }
                 _ => None,
             },
         );
         for table in &mut past.auxiliary {
-            basis.attach(table, Self::auxiliary, |key, Version { record, hash, at, time_ms }| {
-                Some(AuxiliaryRow::new(key, record, hash, PackedLocation::from(at), time_ms))
-            });
+            basis.attach(
+                table,
+                Self::auxiliary,
+                |newest, Version { record, hash, at, time_ms }| {
+                    Some(AuxiliaryRow::new(
+                        newest.key,
+                        record,
+                        hash,
+                        PackedLocation::from(at),
+                        time_ms,
+                    ))
+                },
+            );
         }
         past.archive = Some(archive);
         past

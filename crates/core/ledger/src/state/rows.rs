@@ -96,6 +96,21 @@ impl WalletRow {
         let version = narrow(wallet.version, "a wallet has one version");
         Self { id, owner: wallet.owner, is_zone_wallet, version, hash, at }
     }
+
+    pub(crate) fn summary(&self) -> WalletSummary {
+        let Self { owner, is_zone_wallet, hash, .. } = *self;
+        WalletSummary { owner, is_zone_wallet, hash }
+    }
+}
+
+/// What a payment needs of a wallet. A wallet never changes, so each of its states has a copy, and
+/// a payment reads no wallet row.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct WalletSummary {
+    pub owner: UserId,
+    pub is_zone_wallet: bool,
+    /// The hash of the wallet record.
+    pub hash: Hash,
 }
 
 /// The latest version of a token.
@@ -128,13 +143,20 @@ pub struct StateRow {
     pub transaction: Hash,
     /// The location of this version in the block log.
     pub at: PackedLocation,
+    pub(crate) summary: WalletSummary,
 }
 
 impl StateRow {
     #[inline]
-    pub(super) fn new(state: &WalletStateRecord, hash: Hash, at: PackedLocation) -> Self {
+    pub(super) fn new(
+        state: &WalletStateRecord,
+        summary: WalletSummary,
+        hash: Hash,
+        at: PackedLocation,
+    ) -> Self {
         let WalletStateRecord { wallet, token, balance, version, transaction, .. } = *state;
-        Self { wallet, token, balance, extra: state.extra.clone(), version, hash, transaction, at }
+        let extra = state.extra.clone();
+        Self { wallet, token, balance, extra, version, hash, transaction, at, summary }
     }
 
     /// Returns the extra fields, or their defaults if none is set.
@@ -204,7 +226,12 @@ impl Value for TokenRow {
 
 impl Value for StateRow {
     fn touch(&self) -> u8 {
-        self.hash.0[0] ^ self.transaction.0[31] ^ self.balance.0 as u8 ^ self.token.0 as u8
+        let summary = self.summary.owner.0[0] ^ self.summary.hash.0[31];
+        self.hash.0[0]
+            ^ self.transaction.0[31]
+            ^ self.balance.0 as u8
+            ^ self.token.0 as u8
+            ^ summary
     }
 
     fn heap_bytes(&self) -> usize {

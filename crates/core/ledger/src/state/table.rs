@@ -262,10 +262,11 @@ impl<R: Row> Table<R> {
         let space = |kind| Space::new(kind, *table as u8, number);
         let place = guaranteed(partitions.get_mut(usize::from(number)), "a partition has six bits");
         let partition = place.get_or_insert_with(|| {
+            let rows = OrderedMap::new(pool, space(Kind::Rows), head.rows);
             Box::new(Partition {
                 table: *table,
                 number,
-                rows: OrderedMap::new(pool, space(Kind::Rows), head.rows),
+                rows: if *table == record::Table::ExternalIds { rows.transient() } else { rows },
                 slots: Cache::new(pool, space(Kind::Slots), Some(u64::MAX)),
                 first_finished_ms: head.first_finished_ms,
             })
@@ -300,12 +301,22 @@ impl<R: Row> Table<R> {
         self.get(key).is_some()
     }
 
-    /// Names `key` to a prefetch.
+    /// Names `key` to a prefetch, and returns its row, or its absence, once that is known.
     #[inline]
-    pub(crate) fn prefetch(&self, key: &R::Key, prefetch: &mut Prefetch) {
+    pub(crate) fn prefetch(&self, key: &R::Key, prefetch: &mut Prefetch) -> Option<Option<&R>> {
+        let key = R::row_key(key);
+        let Some(partition) = self.partition(key.partition()) else { return Some(None) };
+        Some(partition.rows.prefetch(&key.0.0, prefetch)?.map(|stored| &stored.row))
+    }
+
+    /// Names to a prefetch what adding a row with `key` will read.
+    pub(crate) fn prefetch_new(&self, key: &R::Key, prefetch: &mut Prefetch) {
         let key = R::row_key(key);
         if let Some(partition) = self.partition(key.partition()) {
-            partition.rows.prefetch(&key.0.0, prefetch);
+            partition.rows.prefetch_new(&key.0.0, prefetch);
+            if let (page, 1..) = page_of(partition.len() + 1) {
+                partition.slots.prefetch(&page, 0, prefetch);
+            }
         }
     }
 

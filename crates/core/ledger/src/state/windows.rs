@@ -4,14 +4,15 @@
 //! Neither is a row, because they expire. Both are derived from the blocks, and are in the state
 //! store, which drops them some time after their expiry.
 //!
-//! An id is kept until its `valid_until` has passed. Only its first 16 bytes are stored: finding a
-//! collision takes 2⁶⁴ work and only gets the attacker's own second transaction refused.
+//! An id is kept until its `valid_until` has passed. Only its first 16 bytes are stored, with that
+//! time: finding a collision takes 2⁶⁴ work and only gets the attacker's own second transaction
+//! refused. A transaction that is valid for longer than all flushed ones, as most are, needs no
+//! read.
 //!
 //! # Invariants
 //! - No answer depends on whether an expired entry has been dropped yet.
 
 use crate::state::rows::PackedLocation;
-use crate::state::settings::Settings;
 use crate::state::{State, partitions};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Expiring, Kind, Pool, Prefetch, Space, Value, Visitor};
@@ -26,6 +27,28 @@ type ShortId = [u8; 16];
 
 fn short(id: &TransactionId) -> ShortId {
     *guaranteed(id.0.0.first_chunk(), "an id has 32 bytes")
+}
+
+/// The start of a transaction's id, and the end of its validity.
+#[derive(Clone, Copy)]
+pub(crate) struct IdKey([u8; 24]);
+
+impl IdKey {
+    pub(crate) fn new(id: &TransactionId, valid_until_ms: u64) -> Self {
+        Self::of_short(short(id), valid_until_ms)
+    }
+
+    fn of_short(id: ShortId, valid_until_ms: u64) -> Self {
+        let mut key = [0; 24];
+        let (start, end) = key.split_at_mut(id.len());
+        start.copy_from_slice(&id);
+        end.copy_from_slice(&valid_until_ms.to_be_bytes());
+        Self(key)
+    }
+
+    fn valid_until_ms(self) -> u64 {
+        u64::from_be_bytes(*guaranteed(self.0.last_chunk(), "a key ends with its time"))
+    }
 }
 
 /// The digests by which a transaction with an idempotency key is recognised.
@@ -86,7 +109,8 @@ struct Expiry<const N: usize, V: Value>(Vec<Cache<N, Expiring<V>>>);
 
 impl<const N: usize, V: Value> Expiry<N, V> {
     fn new(pool: &Pool, map: u8, stored_until_ms: Option<u64>) -> Self {
-        let part = |it| Cache::new(pool, Space::new(Kind::Expiring, map, it), stored_until_ms);
+        let space = |partition| Space::new(Kind::Expiring, map, partition);
+        let part = |it| Cache::new(pool, space(it), stored_until_ms).transient();
         Self(partitions().map(part).collect())
     }
 
@@ -125,22 +149,23 @@ type Undo<const N: usize, V> = Vec<([u8; N], Option<Expiring<V>>)>;
 #[derive(Default)]
 pub(crate) struct WindowsUndo {
     /// An id is recorded only while it is valid, so it replaces nothing.
-    ids: Vec<ShortId>,
+    ids: Vec<[u8; 24]>,
     keys: Undo<16, Box<KeyRecord>>,
 }
 
 /// The transaction ids and idempotency keys that are remembered.
 pub(crate) struct Windows {
-    ids: Expiry<16, ()>,
+    ids: Expiry<24, ()>,
+    /// No id was valid beyond this time.
+    pub(super) ids_until_ms: Option<u64>,
     keys: Expiry<16, Box<KeyRecord>>,
 }
 
 impl Windows {
-    /// Opens the windows of a state whose last flush was at ledger time `flushed_ms`.
-    pub(crate) fn new(pool: &Pool, settings: &Settings, flushed_ms: Option<u64>) -> Self {
-        let ids_until = flushed_ms.map(|it| it + settings.replay_window_ms);
-        let keys_until = flushed_ms.map(|it| settings.key_expiry_ms(it));
-        Self { ids: Expiry::new(pool, 0, ids_until), keys: Expiry::new(pool, 1, keys_until) }
+    /// Opens the windows of a state whose stored ids and keys expire by the given ledger times.
+    pub(crate) fn new(pool: &Pool, ids_until_ms: Option<u64>, keys_until_ms: Option<u64>) -> Self {
+        let ids = Expiry::new(pool, 0, ids_until_ms);
+        Self { ids, ids_until_ms, keys: Expiry::new(pool, 1, keys_until_ms) }
     }
 
     pub(super) fn shards(&mut self, visit: &mut Visitor<'_>) {
@@ -149,8 +174,8 @@ impl Windows {
     }
 
     /// Returns whether a transaction with this id was recorded and is still valid at `time_ms`.
-    pub(crate) fn has_id(&self, id: &TransactionId, time_ms: u64) -> bool {
-        self.ids.get(&short(id), time_ms).is_some()
+    pub(crate) fn has_id(&self, id: IdKey, time_ms: u64) -> bool {
+        id.valid_until_ms() >= time_ms && self.ids.get(&id.0, id.valid_until_ms()).is_some()
     }
 
     /// Returns the record of a key that is remembered at `time_ms`.
@@ -161,31 +186,33 @@ impl Windows {
     /// Loads the places of a few dozen transactions' ids and idempotency keys into the CPU cache.
     pub(crate) fn warm<'a>(
         &self,
-        all: impl Iterator<Item = (TransactionId, Option<&'a Fingerprint>)> + Clone,
+        all: impl Iterator<Item = (IdKey, Option<&'a Fingerprint>)> + Clone,
     ) {
-        Cache::warm(all.clone().map(|(id, _)| (self.ids.part(&short(&id)), short(&id))));
+        Cache::warm(all.clone().map(|(id, _)| (self.ids.part(&id.0), id.0)));
         Cache::warm(all.filter_map(|(_, it)| it).map(|it| (self.keys.part(&it.key), it.key)));
     }
 
     /// Names a transaction's id and idempotency key to a prefetch.
     pub(crate) fn prefetch(
         &self,
-        id: &TransactionId,
+        id: IdKey,
         fingerprint: Option<&Fingerprint>,
         time_ms: u64,
         prefetch: &mut Prefetch,
     ) {
-        self.ids.part(&short(id)).prefetch(&short(id), time_ms, prefetch);
+        self.ids.part(&id.0).prefetch(&id.0, id.valid_until_ms().max(time_ms), prefetch);
         if let Some(Fingerprint { key, .. }) = fingerprint {
             self.keys.part(key).prefetch(key, time_ms, prefetch);
         }
     }
 
-    /// Sets the result of a single operation whose key was remembered before it failed.
+    /// Sets the result of a transaction whose key was remembered before it failed.
     pub(crate) fn set_failure(&mut self, fingerprint: &Fingerprint, entry: &Entry) {
         let found = self.keys.get(&fingerprint.key, entry.record.time_ms).cloned();
         let mut found = guaranteed(found, "the key was remembered");
-        (found.value.result, found.value.failed_operation) = (entry.result, Some(0));
+        let Entry { result, failed_operation, .. } = *entry;
+        let outcome = FirstOutcome { result, failed_operation, ..found.value.outcome() };
+        *found.value = KeyRecord::new(*fingerprint, outcome);
         self.keys.set(&fingerprint.key, Some(found));
     }
 
@@ -236,19 +263,17 @@ impl Remembered {
 impl State {
     /// Remembers a transaction from the log or from beside a snapshot, in the order of recording.
     pub fn remember(&mut self, Remembered { id, valid_until_ms, key }: &Remembered) {
-        self.remember_short_id(*id, *valid_until_ms);
+        self.remember_id(IdKey::of_short(*id, *valid_until_ms));
         key.inspect(|(record, time_ms)| self.remember_key(*record, *time_ms));
     }
 
     /// Marks a transaction id as used.
-    pub(crate) fn remember_id(&mut self, id: &TransactionId, valid_until_ms: u64) {
-        self.remember_short_id(short(id), valid_until_ms);
-    }
-
-    fn remember_short_id(&mut self, id: ShortId, expires_ms: u64) {
-        self.windows.ids.set(&id, Some(Expiring { expires_ms, value: () }));
+    pub(crate) fn remember_id(&mut self, id: IdKey) {
+        let expires_ms = id.valid_until_ms();
+        self.windows.ids.set(&id.0, Some(Expiring { expires_ms, value: () }));
+        self.windows.ids_until_ms = self.windows.ids_until_ms.max(Some(expires_ms));
         if let Some(undo) = &mut self.undo {
-            undo.current().windows.ids.push(id);
+            undo.current().windows.ids.push(id.0);
         }
     }
 

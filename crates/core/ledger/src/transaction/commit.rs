@@ -1,6 +1,6 @@
 //! Commit of a successful transaction: turns its write set into new record versions.
 
-use crate::state::resolved::ResolvedWallet;
+use crate::state::rows::{WalletRow, WalletSummary};
 use crate::state::table::Row as _;
 use crate::state::{BlockContext, State};
 use crate::transaction::money::balance::{PreviousState, StateWrite};
@@ -122,10 +122,7 @@ impl State {
             rows.push(row);
         }
         let others = rows.len();
-        for ((key, write), named) in write_set.states.iter().zip(named) {
-            let wallet = write_set.resolved_wallets.get(&key.0).copied();
-            rows.push(self.state_row(*key, write, wallet, transaction, *named));
-        }
+        rows.extend(self.state_rows(write_set, transaction, named));
         // The wallet states of one transaction do not refer to each other, so they can be hashed
         // together.
         let (_, states) = rows.split_at_mut(others);
@@ -137,38 +134,54 @@ impl State {
         rows
     }
 
-    /// Builds the wallet states of a simple transfer without their hashes. Also returns the
-    /// transfer's only posting.
-    pub(crate) fn transfer_rows(
-        &self,
-        write_set: &mut WriteSet,
-        named: NamedRows,
-    ) -> (Vec<Row>, Posting) {
-        let mut rows = Vec::with_capacity(2);
-        for ((key, write), named) in write_set.states.iter().zip(named) {
-            let wallet = write_set.resolved_wallets.get(&key.0).copied();
-            rows.push(self.state_row(*key, write, wallet, Hash::ZERO, named));
-        }
+    /// Builds the rows of a [payment](crate::admission::Payment), without their hashes and their
+    /// links to the transaction.
+    pub(crate) fn payment_rows(&self, write_set: &WriteSet, named: &[bool]) -> Vec<Row> {
         write_set.assert_postings_explain_states();
-        let is_plain = rows.len() == 2
-            && write_set.postings.len() == 1
-            && rows.iter().all(|row| row.implied)
-            && write_set.order.is_empty()
-            && write_set.quotas.is_empty();
-        let posting = write_set.postings.pop().filter(|_| is_plain);
-        (rows, guaranteed(posting, "a simple transfer changes exactly its two wallet states"))
+        let mut rows = Vec::with_capacity(write_set.order.len() + named.len());
+        let external_ids =
+            write_set.auxiliary.iter().filter(|(key, _)| key.0 == Table::ExternalIds);
+        rows.extend(external_ids.map(|(_, record)| Row {
+            record: record.clone(),
+            hash: Hash::ZERO,
+            previous_at: Location::default(),
+            implied: false,
+            retired: None,
+        }));
+        let is_expected = rows.len() == write_set.order.len()
+            && matches!(
+                (named, &write_set.fees[..]),
+                ([true, true], []) | ([true, true, false], [_])
+            )
+            && write_set.postings.len() + 1 == named.len();
+        assert!(is_expected, "a payment writes two balances, its fee and its external id at most");
+        rows.extend(self.state_rows(write_set, Hash::ZERO, named));
+        rows
+    }
+
+    /// Builds the next versions of the written wallet states, without their hashes.
+    fn state_rows(
+        &self,
+        write_set: &WriteSet,
+        transaction: Hash,
+        named: &[bool],
+    ) -> impl Iterator<Item = Row> {
+        write_set.states.iter().zip(named).map(move |((key, write), named)| {
+            let wallet = write_set.resolved_wallets.get(&key.0).copied();
+            self.state_row(*key, write, wallet, transaction, *named)
+        })
     }
 
     /// Builds the next version of a wallet state, without its hash and that of its journal.
-    pub(crate) fn state_row(
+    fn state_row(
         &self,
         (wallet, token): (WalletId, TokenId),
         write: &StateWrite,
-        resolved: Option<ResolvedWallet>,
+        resolved: Option<WalletSummary>,
         transaction: Hash,
         named: bool,
     ) -> Row {
-        let resolved = resolved.or_else(|| self.resolve_wallet(wallet));
+        let resolved = resolved.or_else(|| self.wallets().get(&wallet).map(WalletRow::summary));
         let resolved = guaranteed(resolved, "the wallet of a written state exists");
         let before = write.before;
         let record = Record::WalletState(WalletStateRecord {
@@ -268,6 +281,11 @@ impl State {
 }
 
 impl WriteSet {
+    /// Moves the postings to the end of `all`.
+    pub(crate) fn drain_postings(&mut self, all: &mut Vec<Posting>) {
+        all.append(&mut self.postings);
+    }
+
     /// Returns the spent states and, for each written state, whether it is the next one that the
     /// operations name.
     pub(crate) fn spent(&self, operations: &[Operation]) -> (Vec<SpentState>, NamedRows) {

@@ -46,6 +46,9 @@ const UNSPONSORED_DIVISOR: u64 = 16;
 /// The limit for a transaction whose author does not exist and is not created by it, in bytes.
 const UNREGISTERED_BYTES: u64 = 4_096;
 
+/// The size up to which a successful payment is free, whatever its label and its signatures.
+pub(crate) const FREE_PAYMENT_BYTES: usize = 2 * ITEM_BYTES;
+
 /// Returns the charge for a failed transaction of `bytes` bytes that leaves no rows.
 pub(crate) fn failure_charge(bytes: usize) -> u64 {
     (bytes + OVERHEAD_BYTES) as u64

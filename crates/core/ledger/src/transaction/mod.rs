@@ -22,7 +22,6 @@ pub(crate) mod rows;
 pub(crate) mod write_set;
 
 use crate::state::committed::Committed;
-use crate::state::resolved::ResolvedReads;
 use crate::state::settings::Settings;
 use crate::state::{BlockContext, State};
 use crate::transaction::cost::WEIGHT_MAX;
@@ -37,7 +36,7 @@ use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
 use kanjo_types::transaction::LEDGER;
-use kanjo_types::{Access, ChainId, Date, Hash, Operation, TransactionId, UserId};
+use kanjo_types::{Access, ChainId, Date, Hash, TransactionId, UserId};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -105,22 +104,6 @@ impl<'a> Transaction<'a> {
             restriction: None,
             tracer: None,
             writes,
-        }
-    }
-
-    /// Seeds the caches with what admission has already looked up.
-    pub(crate) fn use_resolved_reads(
-        &mut self,
-        resolved: &ResolvedReads,
-        operations: &[Operation],
-    ) {
-        if let [Operation::Transfer { from, to, .. }] = operations
-            && let Some([payer, payee]) = resolved.wallets
-            && from != to
-            && self.state.is_current(resolved)
-        {
-            self.writes.resolved_wallets.push(*from, payer);
-            self.writes.resolved_wallets.push(*to, payee);
         }
     }
 

@@ -51,7 +51,8 @@ impl Transaction<'_> {
     /// Returns the owner of a wallet, including this transaction's pending writes. Writes nothing.
     pub(crate) fn owner_of(&self, wallet: WalletId) -> Option<UserId> {
         let write = self.writes.wallets.get(&wallet).map(|write| write.owner);
-        write.or_else(|| self.committed().wallet(wallet).map(|row| row.owner))
+        let resolved = || self.writes.resolved_wallets.get(&wallet).map(|it| it.owner);
+        write.or_else(resolved).or_else(|| self.committed().wallet(wallet).map(|row| row.owner))
     }
 
     /// Stages a wallet that does not exist yet.

@@ -5,7 +5,7 @@
 //! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
 //! journalled. Work is the one thing that a rollback does not undo.
 
-use crate::state::resolved::ResolvedWallet;
+use crate::state::rows::WalletSummary;
 use crate::transaction::money::balance::StateWrite;
 use crate::transaction::relations::RelationWrites;
 use hashbrown::HashMap;
@@ -227,7 +227,7 @@ pub(crate) struct WriteSet {
     /// user need them.
     pub(super) new_states: BTreeSet<(TokenId, UserId, WalletId)>,
     /// Cached wallet look-ups, which are reused when the wallet states are committed.
-    pub(super) resolved_wallets: WriteMap<WalletId, ResolvedWallet>,
+    pub(super) resolved_wallets: WriteMap<WalletId, WalletSummary>,
     /// Bookkeeping for user-defined tables.
     pub relations: RelationWrites,
     /// The quota records of the users whose usage or limits were touched.

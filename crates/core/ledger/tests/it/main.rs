@@ -14,6 +14,7 @@ mod leases;
 mod log_budget;
 mod membership;
 mod model;
+mod orders;
 mod properties;
 mod random;
 mod retirement;

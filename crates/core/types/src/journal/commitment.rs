@@ -6,7 +6,7 @@ use crate::hash::{self, Hash, TAG_JOURNAL};
 use crate::id::{ChainId, TokenId, TransactionId, WalletId};
 use crate::invariant::{guaranteed, narrow};
 use crate::record::{Record, TransactionRecord};
-use crate::stored::Row;
+use crate::stored::{Entry, Row};
 use borsh::io::{Result as IoResult, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
@@ -145,21 +145,36 @@ pub fn hash_journals(record: &TransactionRecord, postings: &[Posting], rows: &mu
     states.zip(hashes).for_each(|(row, hash)| row.set_journal(hash));
 }
 
-/// Computes the journal hashes of a batch of transactions, each of which has one posting that its
-/// wallet states share ([`Posting::shared_by`]).
-#[must_use]
-pub fn shared_hashes<'a>(
-    transactions: impl Iterator<Item = (&'a TransactionRecord, &'a Posting)>,
-) -> Vec<Hash> {
-    let journal = |(record, posting)| BorrowedJournal(record, std::iter::once((0, posting)));
-    hash::digests_of(TAG_JOURNAL, transactions.map(journal))
+/// Works like [`hash_journals`] for many entries, each with its `postings`, and computes several
+/// hashes at a time.
+pub fn hash_all_journals<'a>(
+    entries: &mut [Entry],
+    postings: impl Iterator<Item = &'a [Posting]> + Clone,
+) {
+    let mut journals = Vec::with_capacity(entries.len());
+    for (Entry { record, rows, .. }, postings) in entries.iter().zip(postings.clone()) {
+        let journal = |own: SmallVec<[_; 2]>| BorrowedJournal(record, own.into_iter());
+        if let Some(posting) = Posting::shared_by(postings, rows) {
+            journals.push(journal(smallvec::smallvec![(0, posting)]));
+        } else {
+            let (index, states) = (PostingIndex::new(postings), rows.iter().filter_map(Row::state));
+            journals.extend(states.map(|state| journal(index.of(state.key()).collect())));
+        }
+    }
+    let mut hashes = hash::digests_of(TAG_JOURNAL, journals.into_iter()).into_iter();
+    let mut next = || guaranteed(hashes.next(), "every journal was hashed");
+    for (Entry { rows, .. }, postings) in entries.iter_mut().zip(postings) {
+        let shared = Posting::shared_by(postings, rows).map(|_| next());
+        let states = rows.iter_mut().filter(|row| row.state().is_some());
+        states.for_each(|row| row.set_journal(shared.unwrap_or_else(&mut next)));
+    }
 }
 
 impl Posting {
     /// Returns the only posting of a transaction if it touches all wallet states among `rows`.
     /// These then have the same journal, which is hashed once.
     #[must_use]
-    pub fn shared_by<'a>(postings: &'a [Self], rows: &[Row]) -> Option<&'a Self> {
+    fn shared_by<'a>(postings: &'a [Self], rows: &[Row]) -> Option<&'a Self> {
         let [posting] = postings else { return None };
         let mut states = rows.iter().filter_map(Row::state);
         states.all(|state| posting.states().any(|key| key == state.key())).then_some(posting)

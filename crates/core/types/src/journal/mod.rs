@@ -21,7 +21,7 @@ pub use crate::posting::{
     Account, AccountPair, AccruedPeriod, Item, NumberedPosting, Posting, PostingKind, Postings,
     Side,
 };
-pub use commitment::{PostingIndex, StateJournal, hash_journals, shared_hashes};
+pub use commitment::{PostingIndex, StateJournal, hash_all_journals, hash_journals};
 pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
 
 #[cfg(doc)]

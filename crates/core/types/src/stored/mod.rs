@@ -168,13 +168,17 @@ impl Entry {
         size_of::<Self>() + 2 * self.raw.len() + size_of_val(self.rows.as_slice()) + boxed
     }
 
-    /// Returns the partition of the transaction's author.
+    /// Returns the partition that decides the transaction's [sub-chain](crate::sub_chain): that of
+    /// the first wallet whose state it writes, or else of its author. The payments that one service
+    /// sends for its customers are thus spread like those that they send themselves.
     ///
     /// # Panics
     /// Panics if `raw` is too short to be a transaction.
     #[must_use]
-    pub fn author_partition(&self) -> u16 {
-        RowKey::user(guaranteed(author_of(&self.raw), "an entry holds a transaction")).partition()
+    pub fn partition(&self) -> u16 {
+        let author = || RowKey::user(guaranteed(author_of(&self.raw), "an entry is a transaction"));
+        let payer = self.rows.iter().find_map(Row::state);
+        payer.map_or_else(author, |state| RowKey::wallet(state.wallet)).partition()
     }
 
     /// Returns the receipt, given the Merkle root over the hashes of `rows`.
@@ -584,22 +588,6 @@ fn read_postings(input: &mut &[u8], operations: usize) -> ReadResult<Vec<Posting
     Err(invalid("a stored posting is implied, out of order, or of no successful operation"))
 }
 
-/// Sets the journal hashes of decoded entries, whose ids must be known. Those of simple payments
-/// are computed in one batch.
-fn link_journals(entries: &mut [Entry], inputs: &[HashInput]) {
-    let mut simple = Vec::with_capacity(entries.len());
-    for (entry, HashInput { postings, .. }) in entries.iter_mut().zip(inputs) {
-        match Posting::shared_by(postings, &entry.rows) {
-            Some(posting) => simple.push((entry, posting)),
-            None => journal::hash_journals(&entry.record, postings, &mut entry.rows),
-        }
-    }
-    let hashes = journal::shared_hashes(simple.iter().map(|(entry, it)| (&entry.record, *it)));
-    for ((entry, _), hash) in simple.into_iter().zip(hashes) {
-        entry.rows.iter_mut().for_each(|row| row.set_journal(hash));
-    }
-}
-
 /// Computes the hashes of decoded entries in batched passes, because row hashes depend on the
 /// hashes of journals and transaction records, which depend on ids.
 fn hash_entries(entries: &mut [Entry], inputs: &[HashInput]) {
@@ -608,7 +596,7 @@ fn hash_entries(entries: &mut [Entry], inputs: &[HashInput]) {
     for (entry, (id, witness)) in entries.iter_mut().zip(digests) {
         (entry.record.id, entry.record.witness) = (id, witness);
     }
-    link_journals(entries, inputs);
+    journal::hash_all_journals(entries, inputs.iter().map(|input| &input.postings[..]));
     let hashes = TransactionRecord::hashes(entries.iter().map(|entry| &entry.record));
     for (entry, hash) in entries.iter_mut().zip(hashes) {
         entry.hash = hash;

@@ -386,7 +386,6 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
                 .and_then(|items| group.add(&ledger, &context.reserve, now_ms, items, &mut budget));
             looked_up.push((job, early_refusals, memory));
         }
-        ledger.resolve_reads(&mut group.to_verify);
         lists.push(group.to_verify);
         records.extend(group.records);
     }

@@ -11,6 +11,7 @@ use crate::transaction::money::reason::Rule;
 use crate::transaction::restrictions::Terms;
 use crate::transaction::write_set::{WriteKey, WriteSet};
 use crate::transaction::{OperationResult, Transaction};
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, Balances, Posting};
 use kanjo_types::outcome::ResultCode;
@@ -117,7 +118,7 @@ impl Transaction<'_> {
         if let Some(found) = self.writes.resolved_wallets.get(&wallet) {
             return Some(found.owner);
         }
-        let found = self.state.resolve_wallet(wallet)?;
+        let found = self.committed().wallet(wallet)?.summary();
         self.writes.resolved_wallets.push(wallet, found);
         Some(found.owner)
     }
@@ -129,6 +130,11 @@ impl Transaction<'_> {
             return;
         }
         let Some(row) = self.state.states().get(&key) else { return };
+        if self.writes.resolved_wallets.position(&wallet).is_none()
+            && FastPath::ResolvedReads.enter()
+        {
+            self.writes.resolved_wallets.push(wallet, row.summary);
+        }
         let before = PreviousState {
             hash: row.hash,
             version: row.version,

@@ -134,7 +134,6 @@ impl Transaction<'_> {
     }
 
     pub(crate) fn owner_of_actor(&self, wallet: WalletId) -> UserId {
-        let cached = self.writes.resolved_wallets.get(&wallet).map(|resolved| resolved.owner);
-        guaranteed(cached.or_else(|| self.owner_of(wallet)), "the wallets of a movement exist")
+        guaranteed(self.owner_of(wallet), "the wallets of a movement exist")
     }
 }
