@@ -4,6 +4,7 @@ use crate::load::{PreparedRequest, on_all_cores};
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_types::label::LabelTarget;
 use kanjo_types::policy::{ClawbackPolicy, Policy, ReversalRule};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::CreateToken;
@@ -232,7 +233,10 @@ impl Scenario {
         let from = self.people.get(payment.from).ok_or_else(missing)?;
         let to = self.people.get(payment.to).ok_or_else(missing)?;
         let token = TOKENS.first().ok_or_else(missing)?;
+        // As in a real application, each payment has an order number, and is safe to repeat.
+        let order = format!("order-{salt}");
         let body = TransactionBuilder::new(self.chain, from.user)
+            .idempotency_key(&order)
             .at(now)
             .valid_for(VALID_FOR)
             .operation(Operation::Transfer {
@@ -241,6 +245,12 @@ impl Scenario {
                 to: to.wallet,
                 amount: Amount(payment.amount),
                 reference: String::new(),
+            })
+            .operation(Operation::Label {
+                target: LabelTarget::Operation(0),
+                external_id: Some(order),
+                category: None,
+                metadata: Default::default(),
             })
             .body_with_salt(salt);
         Ok(codec::to_bytes(&body.sign(&from.key)))
