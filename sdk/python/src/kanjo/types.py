@@ -414,7 +414,7 @@ class SubBlock:
     first_partition: int  # First partition of the sub-chain, from 0.
     last_partition: int  # Last partition of the sub-chain, at most 63.
     parents: List[Hash]  # Hashes of the previous height's sub-blocks that share a partition with this one, or of its header if the chain was not split.
-    transactions: int  # Number of the block's transactions whose authors are in these partitions.
+    transactions: int  # Number of the block's transactions that belong to these partitions.
     transactions_root: Hash  # RFC 6962 root over the hashes of their transaction records, in block order.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
