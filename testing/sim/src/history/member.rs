@@ -7,6 +7,7 @@ use kanjo_replica::history::{
     CertifiedEntry, Heights, History, Keeper, Logs, Peers, Round, Scrubber, salvage,
 };
 use kanjo_replica::storage::layout::{certificates_path, log_path};
+use kanjo_replica::storage::start::{Contents, DiskState, Start, decide};
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;
 use kanjo_store::faults::FaultyDisk;
@@ -68,7 +69,11 @@ impl Process {
         let open = |dir: &Path| BlockLog::open(disk.clone(), dir, id, options).ok().map(|it| it.0);
         let intact = open(&log_path(data)).zip(open(&certificates_path(data)));
         let intact = intact.filter(|(entries, signed)| {
-            (entries.reader().first_held()..=entries.next_height()).contains(&signed.next_height())
+            let held = |log: &BlockLog| log.reader().first_held()..log.next_height();
+            let (entries, certificates) = (held(entries), held(signed));
+            let (flushed, indexed) = (None, None);
+            let found = Contents { is_salvaging: false, entries, certificates, flushed, indexed };
+            matches!(decide(&DiskState::Open(found)), Start::Load { .. })
         });
         let is_salvaged = intact.is_none();
         let has_loss = std::cell::Cell::new(false);

@@ -76,7 +76,7 @@ pub enum RepairReason {
 /// Data that shows that a block was final.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Evidence {
-    /// The name of the data: the state store or the index.
+    /// The name of the data: the state store, the index, or a pruned block.
     pub source: &'static str,
     /// The height of the block.
     pub height: u64,
@@ -96,7 +96,11 @@ pub fn decide(disk: &DiskState) -> Start {
             RepairReason::MissingEntries { entries: entries.end, certificates: certificates.end };
         return Start::Repair(reason);
     }
-    if let Some(evidence) = evidence_of_lost_blocks(certificates.end, *flushed, *indexed) {
+    // Only final blocks are pruned, and Raft would never write their certificates again.
+    let pruned = (entries.start > certificates.end)
+        .then(|| Evidence { source: "the pruned block", height: entries.start - 1 });
+    if let Some(evidence) = evidence_of_lost_blocks(certificates.end, *flushed, *indexed).or(pruned)
+    {
         return Start::Repair(RepairReason::MissingCertificates(evidence));
     }
     Start::Load { needs_snapshot: entries.start > 0 || certificates.start > 0 }
@@ -144,6 +148,8 @@ mod tests {
             ("lost all entries", 0..0, 4..9, Some(8), Some(8), short(0, 9)),
             ("lost a flushed block", 0..9, 0..8, Some(8), Some(7), ahead("the state store", 8)),
             ("lost an indexed block", 4..8, 4..8, Some(7), Some(8), ahead("the index", 8)),
+            ("lost a pruned block's", 4..9, 0..3, None, None, ahead("the pruned block", 3)),
+            ("lost none of the pruned", 4..9, 0..4, None, None, with_snapshot),
             ("lost both logs", 0..0, 0..0, Some(0), Some(0), ahead("the state store", 0)),
         ];
         let interrupted = Start::Repair(RepairReason::Interrupted);
