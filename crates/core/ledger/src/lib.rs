@@ -57,7 +57,7 @@ mod work;
 
 pub use admission::{
     DecodedTransaction, PreparedTransaction, SignatureMismatch, Undecoded, VerifiedTransaction,
-    decode, decode_light, is_payment, prepare, prepare_value, verify, verify_one,
+    decode, decode_light, prepare, prepare_value, verify, verify_one,
 };
 pub use execute::Ledger;
 pub use execute::calls::CallError;

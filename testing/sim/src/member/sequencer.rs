@@ -85,8 +85,7 @@ impl Member {
         let ledger = prefetch(&self.ledger, std::iter::once(&prepared), limits);
         precheck(&ledger, now_ms, &prepared)?;
         let keys = ledger.author_keys(prepared.transaction());
-        let (record, cost) =
-            (keys.as_ref().map(AuthorKeys::record), estimate_us(prepared.transaction()));
+        let (record, cost) = (keys.as_ref().map(AuthorKeys::record), estimate_us(&prepared));
         let batch = vec![(prepared, keys)];
         let Some(checked) = verify(batch).pop() else { unreachable!("one result per transaction") };
         Ok((Item::new(checked, record), cost))

@@ -12,10 +12,11 @@
 
 use crate::pipeline::job::CheckedJob;
 use crate::pipeline::submission::{Stage, Submission};
+use kanjo_ledger::PreparedTransaction;
 use kanjo_limits::FairQueue;
+use kanjo_types::Operation;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::Cost;
-use kanjo_types::{Operation, SignedTransaction};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -37,8 +38,8 @@ const CONTENTION: Duration = Duration::from_secs(1);
 
 /// Estimates the execution time of a transaction, in microseconds. It is pessimistic where the cost
 /// depends on the state. What a connection's transactions really cost corrects it upwards.
-pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
-    if kanjo_ledger::is_payment(&transaction.body) {
+pub fn estimate_us(transaction: &PreparedTransaction) -> u64 {
+    if transaction.is_payment() {
         return TRANSFER_US;
     }
     let of = |operation: &Operation| match operation.cost() {
@@ -49,7 +50,7 @@ pub fn estimate_us(transaction: &SignedTransaction) -> u64 {
         Cost::PacketProof(bytes) => 50 + bytes as u64 / 64,
         Cost::Expensive => EXPENSIVE_US,
     };
-    transaction.body.operations.iter().map(of).sum()
+    transaction.transaction().body.operations.iter().map(of).sum()
 }
 
 /// Estimates the time in which a follower decodes a job, in microseconds. A dense transaction can

@@ -9,7 +9,6 @@ mod reads;
 
 pub use author::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
 pub(crate) use reads::Payment;
-pub use reads::is_payment;
 
 use crate::ops::money::refund::evidence_height;
 use crate::state::State;

@@ -3,6 +3,7 @@
 
 use super::PreparedTransaction;
 use crate::state::State;
+use crate::transaction::log_budget::FREE_PAYMENT_BYTES;
 use kanjo_cache::Prefetch;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::{RowKey, Table};
@@ -27,13 +28,6 @@ fn parts_of_payment(body: &TransactionBody) -> Option<([StateKey; 2], Option<&Op
         .then(|| ([(*from, *token), (*to, *token)], label.first()))
 }
 
-/// Returns whether a transaction is one transfer, which may have further signers and a label. Such
-/// transactions are executed in batches and in parallel.
-#[must_use]
-pub fn is_payment(body: &TransactionBody) -> bool {
-    parts_of_payment(body).is_some()
-}
-
 pub(super) fn external_id_of_payment(body: &TransactionBody) -> Option<RowKey> {
     external_id_of(parts_of_payment(body)?.1?, body.author)
 }
@@ -50,9 +44,18 @@ fn external_id_of(operation: &Operation, author: UserId) -> Option<RowKey> {
 }
 
 impl PreparedTransaction {
+    /// Returns whether this is one transfer, which may have further signers and a label, and is
+    /// small enough to be free of charge. Such transactions are executed in batches and in
+    /// parallel.
+    #[must_use]
+    pub fn is_payment(&self) -> bool {
+        self.payment().is_some()
+    }
+
     pub(crate) fn payment(&self) -> Option<Payment<'_>> {
         let (states, _) = parts_of_payment(&self.transaction.body)?;
-        Some(Payment { states, external_id: self.external_id.as_deref() })
+        let payment = Payment { states, external_id: self.external_id.as_deref() };
+        (self.raw.len() <= FREE_PAYMENT_BYTES).then_some(payment)
     }
 }
 

@@ -22,7 +22,6 @@ use crate::execute::{Attempt, Ledger};
 use crate::state::rows::StateRow;
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::{TransactionParts, result_of};
-use crate::transaction::log_budget::FREE_PAYMENT_BYTES;
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
@@ -139,8 +138,9 @@ pub(super) fn hash_records(entries: &mut [Entry]) {
 
 impl Ledger {
     /// Executes the longest prefix of `transactions`, up to the batch size, that consists of
-    /// [payments](crate::is_payment) between distinct wallets. It ends early if the block becomes
-    /// full, and after a failure, whose charge decides whether the next one can be recorded.
+    /// [payments](crate::PreparedTransaction::is_payment) between distinct wallets. It ends early
+    /// if the block becomes full, and after a failure, whose charge decides whether the next one
+    /// can be recorded.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the first transaction must
@@ -247,8 +247,7 @@ impl State {
         time_ms: u64,
     ) -> Option<Footprint> {
         let Payment { states: [from, to], .. } = transaction.prepared().payment()?;
-        let is_free = transaction.prepared().raw().len() <= FREE_PAYMENT_BYTES;
-        if from == to || !is_free || !self.are_signers_current(transaction) {
+        if from == to || !self.are_signers_current(transaction) {
             return None;
         }
         let (payer, payee) = (self.states().get(&from)?, self.states().get(&to)?);

@@ -93,6 +93,8 @@ struct ScheduledPayment<'a> {
 #[derive(Default)]
 struct Executed {
     entries: Vec<Entry>,
+    /// The position of each payment that failed, and its charge to the log budget.
+    charges: Vec<(u32, u64)>,
     work: u64,
     weight: usize,
 }
@@ -127,7 +129,10 @@ impl SubChainTask<'_> {
                 let failure = state.run_operations(&mut writes, *block, transaction, None);
                 assert!(writes.work.spent() <= work_max, "a payment's work has a known bound");
                 executed.work += writes.work.spent();
-                executed.weight += if failure.is_none() { writes.weight } else { 0 };
+                match failure {
+                    None => executed.weight += writes.weight,
+                    Some(_) => executed.charges.push((position, writes.log_charge)),
+                }
                 let attempt = Attempt { author_record, failure };
                 state.add_to_batch(
                     &mut writes,
@@ -148,9 +153,10 @@ impl SubChainTask<'_> {
 }
 
 impl Ledger {
-    /// Executes the longest prefix of `transactions` that consists of [payments](crate::is_payment)
-    /// between existing balances, up to [`PARALLEL_RUN_MAX`]. It ends early if the block could
-    /// become full, or if failures could exhaust an author's log budget.
+    /// Executes the longest prefix of `transactions` that consists of
+    /// [payments](crate::PreparedTransaction::is_payment) between existing balances, up to
+    /// [`PARALLEL_RUN_MAX`]. It ends early if the block could become full, or if failures could
+    /// exhaust an author's log budget.
     ///
     /// Returns the result of [`Ledger::execute`] for each. Positions are assigned from `position`
     /// onwards, skipping refused transactions. Returns an empty list if the chain is not split or
@@ -183,10 +189,12 @@ impl Ledger {
         let (admissions, mut payments) = self.state.admit_run(block, position, &run, sub_chains);
         payments.sort_unstable_by_key(|it| (it.wave, it.sub_chain, it.position));
         let mut entries: Vec<Option<Entry>> = vec![None; payments.len()];
+        let mut charges = HashMap::new();
         for wave in payments.chunk_by(|a, b| a.wave == b.wave) {
             for executed in self.run_wave(block, wave, threads) {
                 self.state.changes.work += executed.work;
                 self.state.changes.weight += executed.weight;
+                charges.extend(executed.charges);
                 for entry in executed.entries {
                     self.state.install_states(&entry);
                     let place = entries.get_mut((entry.record.position - position) as usize);
@@ -198,9 +206,13 @@ impl Ledger {
         let result = |(admission, candidate): (Result<(), _>, &Candidate<'_>)| {
             admission?;
             let mut entry = guaranteed(entries.next().flatten(), "every task was run");
-            match entry.result.is_ok() {
-                true => self.state.install_external_id(&entry),
-                false => self.state.note_failure(block, candidate.transaction, &mut entry),
+            let prepared = candidate.transaction.prepared();
+            if let Some(charge) = charges.remove(&entry.record.position) {
+                let author = prepared.transaction().body.author;
+                self.state.charge_failure(block, &mut entry, author, charge);
+                prepared.fingerprint().inspect(|key| self.state.windows.set_failure(key, &entry));
+            } else {
+                self.state.install_external_id(&entry);
             }
             Ok(entry)
         };
@@ -308,27 +320,14 @@ impl State {
         if !has_fees {
             return parts.collect();
         }
-        let mut all = Executed { entries: Vec::with_capacity(wave.len()), work: 0, weight: 0 };
-        for Executed { entries, work, weight } in parts {
+        let mut all = Executed { entries: Vec::with_capacity(wave.len()), ..Executed::default() };
+        for Executed { entries, charges, work, weight } in parts {
             all.entries.extend(entries);
+            all.charges.extend(charges);
             (all.work, all.weight) = (all.work + work, all.weight + weight);
         }
         all.entries.sort_by_cached_key(|entry| entry.record.position);
         hash_records(&mut all.entries);
         vec![all]
-    }
-
-    /// Charges a payment of a run that has failed, and corrects the outcome of its key.
-    fn note_failure(
-        &mut self,
-        block: BlockContext,
-        transaction: &VerifiedTransaction,
-        entry: &mut Entry,
-    ) {
-        let (prepared, body) = (transaction.prepared(), &transaction.prepared().transaction().body);
-        if !body.parties().iter().chain([&body.author]).any(|signer| self.is_operator(signer)) {
-            self.charge_failure(block, entry, body.author, failure_charge(prepared.raw().len()));
-        }
-        prepared.fingerprint().inspect(|key| self.windows.set_failure(key, entry));
     }
 }

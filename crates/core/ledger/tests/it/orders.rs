@@ -6,6 +6,9 @@ use crate::common::{self, KeySet, START_MS, all_rows, cases};
 use kanjo_ledger::block::genesis_block;
 use kanjo_ledger::{BlockContext, Ledger, Parallelism, VerifiedTransaction, prepare_value, verify};
 use kanjo_types::label::LabelTarget;
+use kanjo_types::money::{
+    ActionRequest, AdminAction, Direction, FreezeTarget, Grant, Reason, Role,
+};
 use kanjo_types::policy::{ClassLimits, Fee};
 use kanjo_types::stored::Entry;
 use kanjo_types::sub_chain::SubChains;
@@ -26,6 +29,8 @@ struct Bank {
     genesis: Genesis,
     keys: Vec<KeySet>,
     limits_per_user: bool,
+    /// Whether a wallet and a user are frozen, and another wallet has credit and a floor.
+    has_controls: bool,
 }
 
 /// The paying and the paid wallet, the amount, the order number and the idempotency key.
@@ -41,7 +46,7 @@ impl Bank {
             genesis.wallets.extend([0, 1].map(|number| common::genesis_wallet(&name, number, &[])));
         }
         genesis.rules.operators = vec!["0".to_owned()];
-        Self { genesis, keys, limits_per_user }
+        Self { genesis, keys, limits_per_user, has_controls: false }
     }
 
     fn user(&self, user: usize) -> UserId {
@@ -69,17 +74,50 @@ impl Bank {
             decimals: 2,
             issuer: self.user(0),
             policy: Box::new(policy),
-            grants: Vec::new(),
+            grants: [Role::Freezer, Role::Approver]
+                .map(|role| Grant { role, holders: vec![self.user(0)], threshold: 1 })
+                .into(),
         });
         let issue = |to| Operation::Issue { token: USD, to: self.wallet(to), amount: Amount(20) };
         let block = BlockContext { height: 1, time_ms: START_MS + 1 };
         ledger.state_mut().begin_block(block);
-        for (position, operations) in (0..).zip([vec![create], (0..WALLETS).map(issue).collect()]) {
+        let funding = (0..WALLETS).map(issue).chain(self.controls()).collect();
+        for (position, operations) in (0..).zip([vec![create], funding]) {
             let transaction = self.admit(&ledger, &[0], operations, 0, None);
-            assert!(ledger.execute(block, position, &transaction).unwrap().result.is_ok());
+            let entry = ledger.execute(block, position, &transaction).unwrap();
+            assert!(entry.result.is_ok(), "{} in {:?}", entry.result, entry.failed_operation);
         }
         ledger.state_mut().end_block();
         ledger
+    }
+
+    fn controls(&self) -> Vec<Operation> {
+        let freeze = |target, direction| AdminAction::Freeze {
+            token: USD,
+            target,
+            direction,
+            until_ms: None,
+        };
+        let terms = |wallet, credit, floor| AdminAction::SetTerms {
+            token: USD,
+            wallet: self.wallet(wallet),
+            approved: false,
+            class: 0,
+            credit: Amount(credit),
+            floor: Amount(floor),
+        };
+        let actions = [
+            freeze(FreezeTarget::Wallet(self.wallet(2)), Direction::Outgoing),
+            freeze(FreezeTarget::User(self.user(5)), Direction::Incoming),
+            terms(6, 10, 0),
+            terms(8, 0, 12),
+        ];
+        let operation = |action| {
+            let reason = Reason { code: "TEST".to_owned(), reference: String::new() };
+            let request = Box::new(ActionRequest { action, reason, expires_ms: START_MS + 1_000 });
+            Operation::Action { request, evidence: Vec::new() }
+        };
+        actions.into_iter().filter(|_| self.has_controls).map(operation).collect()
     }
 
     fn admit(
@@ -166,6 +204,19 @@ fn the_orders_of_one_service_form_one_batch_and_use_several_sub_chains() {
     }
 }
 
+#[test]
+fn a_batch_obeys_freezes_and_floors() {
+    let bank = Bank { has_controls: true, ..Bank::new(false) };
+    // Each failure ends a batch, so each has a payment before it.
+    let wallets = [(10, 11), (2, 3), (12, 13), (4, 5 + USERS), (15, 16), (8, 9)];
+    let orders = bank.orders(&bank.ledger(), &wallets.map(|(from, to)| (from, to, 10, None, None)));
+    for pair in orders.chunks(2) {
+        let entries = bank.ledger().execute_batch(BLOCK, 0, pair.iter());
+        let results = Vec::from_iter(entries.into_iter().map(|it| it.unwrap().result.is_ok()));
+        assert_eq!(results, [true, false]);
+    }
+}
+
 /// The ranges are small, so that limits are reached, and order numbers and keys are used again. The
 /// smallest amount has no fee.
 fn order() -> impl Strategy<Value = Order> {
@@ -180,8 +231,9 @@ proptest! {
     #[test]
     fn batches_and_splits_equal_serial_execution_and_can_be_rolled_back(
         orders in vec(order(), 1..90), seed: [u8; 32], inline_max in 0..3usize, per_user: bool,
+        has_controls: bool,
     ) {
-        let bank = Bank::new(per_user);
+        let bank = Bank { has_controls, ..Bank::new(per_user) };
         let threads = &TestThreads { inline_max, ..TestThreads::default() };
         let ways = [Some(SubChains::default()), Some(random_split(Hash(seed))), None];
         let [serial, split, batched] = ways.map(|sub_chains| {

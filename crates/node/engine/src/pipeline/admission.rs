@@ -345,7 +345,7 @@ fn finish(job: Job, items: Vec<Item>, memory: Option<Permit>) -> CheckedJob {
         valid += usize::from(refusal.is_none());
         bad +=
             usize::from(matches!(refusal, Some(Refusal::BadSignature | Refusal::InvalidNetting)));
-        estimate = estimate.max(prepared.map_or(0, |it| estimate_us(it.transaction())));
+        estimate = estimate.max(prepared.map_or(0, estimate_us));
     }
     if bad > 0 {
         // Reading and hashing were the larger cost, so a few large forgeries use up a connection's
