@@ -5,6 +5,7 @@
 mod bench;
 mod cluster_join;
 mod drill_attack;
+mod drill_memory;
 mod drill_regions;
 mod drill_sakura;
 mod drill_shards;

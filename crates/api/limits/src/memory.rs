@@ -3,9 +3,13 @@
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The memory from which pools and caches have their full size, in MiB.
 const FULL_MIB: usize = 4_096;
+
+/// The amount from [`Memory::limit_process`], in MiB.
+static CEILING_MIB: AtomicUsize = AtomicUsize::new(usize::MAX);
 
 /// An amount of memory to which pools and caches are fitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +20,8 @@ pub struct Memory {
 
 impl Memory {
     /// Returns the least of the machine's memory, the limits of this process's control groups, and
-    /// its limits on resident memory, data and address space, as they were at the first call.
+    /// its limits on resident memory, data and address space, as they were at the first call. It
+    /// is no more than [`Memory::limit_process`] has allowed.
     #[must_use]
     pub fn of_process() -> Self {
         static MEMORY: LazyLock<Memory> = LazyLock::new(|| {
@@ -31,7 +36,12 @@ impl Memory {
             let bytes = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
             Memory { mib: usize::try_from(bytes >> 20).unwrap_or(usize::MAX) }
         });
-        *MEMORY
+        Self { mib: MEMORY.mib.min(CEILING_MIB.load(Ordering::Relaxed)) }
+    }
+
+    /// Fits the pools and caches that this process creates from now on to at most this amount.
+    pub fn limit_process(self) {
+        CEILING_MIB.fetch_min(self.mib, Ordering::Relaxed);
     }
 
     /// Returns the amount, in MiB.

@@ -14,6 +14,10 @@ const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
 const PURGE_DELAY_DEFAULT_MS: std::ffi::c_long = 1_000;
 /// Each block reuses the memory that earlier blocks freed, and page faults cost more than the work.
 const PURGE_DELAY_MS: std::ffi::c_long = 10_000;
+/// The delay in a process with less memory than this, in MiB. With the longer one, a node under
+/// load keeps over 100 MiB that it does not use.
+const SHORT_PURGE_DELAY_MS: std::ffi::c_long = 100;
+const AMPLE_MEMORY_MIB: usize = 4_096;
 
 /// `mi_option_arena_max_object_size`: KiB above which an object is unmapped as soon as it is freed.
 const OBJECT_SIZE_MAX: libmimalloc_sys::mi_option_t = 45;
@@ -21,18 +25,28 @@ const OBJECT_SIZE_MAX: libmimalloc_sys::mi_option_t = 45;
 const SMALL_OBJECT_KIB_MAX: std::ffi::c_long = 8 << 10;
 const SMALL_MEMORY_MIB: usize = 2_048;
 
+/// Fits the process's buffers and limits, and the allocator, to at most `mib` MiB of memory. Call
+/// it before a server starts its threads.
+pub fn limit_memory(mib: usize) {
+    Memory { mib }.limit_process();
+    configure();
+}
+
 /// Makes mimalloc keep free memory for ten seconds, unless `MIMALLOC_PURGE_DELAY` sets another
-/// delay. With little memory it returns large objects at once. Call it before any other thread
-/// starts.
+/// delay. With little memory it returns free memory sooner, and large objects at once. Call it
+/// before any other thread starts.
 #[expect(unsafe_code, reason = "mimalloc's options are C functions")]
 pub fn configure() {
+    let mib = Memory::of_process().mib;
+    let delay_ms = if mib < AMPLE_MEMORY_MIB { SHORT_PURGE_DELAY_MS } else { PURGE_DELAY_MS };
     // SAFETY: each call only accesses one integer in mimalloc's option table.
     unsafe {
         // The bindings have no name for this option, and another version might renumber it.
-        if libmimalloc_sys::mi_option_get(PURGE_DELAY) == PURGE_DELAY_DEFAULT_MS {
-            libmimalloc_sys::mi_option_set_default(PURGE_DELAY, PURGE_DELAY_MS);
+        if let PURGE_DELAY_DEFAULT_MS | PURGE_DELAY_MS = libmimalloc_sys::mi_option_get(PURGE_DELAY)
+        {
+            libmimalloc_sys::mi_option_set_default(PURGE_DELAY, delay_ms);
         }
-        if Memory::of_process().mib < SMALL_MEMORY_MIB {
+        if mib < SMALL_MEMORY_MIB {
             libmimalloc_sys::mi_option_set_default(OBJECT_SIZE_MAX, SMALL_OBJECT_KIB_MAX);
         }
     }

@@ -3,7 +3,7 @@
 use kanjo_auth::{AccessConfig, PlannerAddress};
 use kanjo_cache::Budget;
 use kanjo_http::WebApp;
-use kanjo_limits::Limits;
+use kanjo_limits::{Limits, Memory};
 use kanjo_replica::pipeline::splitter::SplitPolicy;
 use kanjo_types::Hash;
 use kanjo_types::signature::SecretKey;
@@ -130,9 +130,14 @@ impl Default for SnapshotPolicy {
     }
 }
 
-/// Returns the default of [`Config::cache_bytes`]: a quarter of the memory.
+/// The ratio of a node's whole memory to its cache.
+const MEMORY_PER_CACHE: usize = 4;
+/// The least memory to which a node can fit its buffers and limits, in MiB.
+const MEMORY_MIB_MIN: usize = 512;
+
+/// Returns the default of [`Config::cache_bytes`].
 fn default_cache_bytes() -> usize {
-    (kanjo_limits::Memory::of_process().mib() / 4) << 20
+    (Memory::of_process().mib() / MEMORY_PER_CACHE) << 20
 }
 
 /// The division of [`Config::cache_bytes`], in bytes.
@@ -150,6 +155,12 @@ pub struct CacheShares {
 }
 
 impl Config {
+    /// Returns the memory to which a node with a cache of `cache_mib` fits everything else, in MiB.
+    #[must_use]
+    pub fn memory_mib_for_cache(cache_mib: usize) -> usize {
+        cache_mib.saturating_mul(MEMORY_PER_CACHE).max(MEMORY_MIB_MIN)
+    }
+
     /// Divides the cache memory among its users.
     pub fn cache_shares(&self) -> CacheShares {
         let unit = self.cache_bytes / 16;
@@ -181,7 +192,7 @@ impl Config {
             verify_threads: 0,
             sub_chains_max: 0,
             split_rate: 50_000,
-            segment_bytes: (kanjo_limits::Memory::of_process().scale(64).max(8) as u64) << 20,
+            segment_bytes: (Memory::of_process().scale(64).max(8) as u64) << 20,
             disk_reserve_bytes: None,
             sql_planner: None,
             limits: Limits::default(),

@@ -73,7 +73,8 @@ pub struct NodeArgs {
     #[command(flatten)]
     split: SplitArgs,
     /// Memory for the state and the other caches, in MiB (default: a quarter of the machine's). The
-    /// ledger can be any size: what does not fit is read from disk.
+    /// ledger can be any size: what does not fit is read from disk. Buffers and the default limits
+    /// are fitted to it, so that the whole node stays within four times this, or 512 MiB.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
     cache_mib: Option<u32>,
     /// Close a block at most this many milliseconds after its first transaction.
@@ -241,6 +242,10 @@ impl NodeArgs {
 
     /// Builds the node's configuration.
     pub fn config(&self, ctx: &Context, data: &Path) -> CliResult<Config> {
+        // This comes first, because the defaults below depend on it.
+        if let Some(mib) = self.cache_mib {
+            kanjo_cli_kit::allocator::limit_memory(Config::memory_mib_for_cache(mib as usize));
+        }
         let mut config = self.listen.config(data, self.listen.listen)?;
         config.sponsor = self.sign_up.sponsor(ctx)?;
         config.broker = self.broker.config(data)?;

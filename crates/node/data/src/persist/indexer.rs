@@ -17,7 +17,8 @@ use crate::persist::store::BlockStore;
 use crate::persist::terms::TermList;
 use crate::priority::lower_priority;
 use borsh::BorshDeserialize;
-use crossbeam_channel::{Receiver, RecvTimeoutError};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender};
+use kanjo_limits::{ClientId, Memory, Permit, Quota};
 use kanjo_replica::history::Absence;
 use kanjo_store::index::{Index, IndexEntry};
 use kanjo_store::log::ReadError;
@@ -28,11 +29,40 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+/// The limits of the indexer's queue. The second is lower in a process with little memory.
+const QUEUE_BLOCKS_MAX: usize = 1_024;
+const QUEUE_BYTES_MAX: usize = 64 << 20;
+
 /// The index entries of a final block.
-#[expect(missing_docs, reason = "names and types describe the rest")]
 pub struct IndexJob {
-    pub height: u64,
-    pub index_items: Vec<IndexEntry>,
+    height: u64,
+    index_items: Vec<IndexEntry>,
+    _memory: Permit,
+}
+
+/// The sending end of the indexer's queue.
+pub struct IndexQueue {
+    jobs: Sender<IndexJob>,
+    memory: Quota,
+}
+
+impl IndexQueue {
+    /// Creates the queue, and its receiving end for [`Indexer::run`].
+    #[must_use]
+    pub fn new() -> (Self, Receiver<IndexJob>) {
+        let bytes_max = Memory::of_process().scale(QUEUE_BYTES_MAX);
+        let (jobs, receiver) = crossbeam_channel::bounded(QUEUE_BLOCKS_MAX);
+        (Self { jobs, memory: Quota::of_count(bytes_max, bytes_max) }, receiver)
+    }
+
+    /// Adds the entries of a final block, unless the queue is full. The indexer then reads the
+    /// block from the log, so finality never waits for it.
+    pub fn offer(&self, height: u64, index_items: Vec<IndexEntry>) {
+        let bytes = index_items.capacity() * size_of::<IndexEntry>();
+        if let Ok(_memory) = self.memory.acquire(&ClientId::Peer("index".into()), bytes) {
+            let _ = self.jobs.try_send(IndexJob { height, index_items, _memory });
+        }
+    }
 }
 
 /// Returns the index entries of a block.

@@ -25,7 +25,7 @@ use kanjo_replica::storage::start::{self, Contents, DiskState, Evidence, Start};
 use kanjo_runtime::files::Readers;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::Disk;
-use kanjo_store::index::{Index, IndexError};
+use kanjo_store::index::{BUFFER_BYTES, Index, IndexError};
 use kanjo_store::log::{AppendError, BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_store::state::DiskStore;
 use kanjo_types::membership::Membership;
@@ -442,7 +442,9 @@ pub(crate) fn open_store(config: &Config, chain: ChainId) -> Result<DiskStore, S
 
 fn open_index(config: &Config) -> Result<Arc<Index>, OpenLedgerError> {
     let path = data::index_path(&config.data);
-    let open = || Index::open_with(&path, config.cache_shares().index_blocks);
+    // Smaller runs would cost more in compactions than their memory is worth.
+    let buffer_bytes = kanjo_limits::Memory::of_process().scale(BUFFER_BYTES).max(BUFFER_BYTES / 4);
+    let open = || Index::open_with(&path, config.cache_shares().index_blocks, buffer_bytes);
     // The index's compaction thread inherits the priority of the thread that opens it.
     let opened = run_at_low_priority(|| {
         open().or_else(|error| {

@@ -7,7 +7,7 @@ use crossbeam_channel::Sender;
 use kanjo_api::SubmitOutcome;
 use kanjo_node_data::health::HealthMonitor;
 use kanjo_node_data::metrics::Metrics;
-use kanjo_node_data::persist::indexer::IndexJob;
+use kanjo_node_data::persist::indexer::IndexQueue;
 use kanjo_node_data::persist::protocol::ActiveProtocol;
 use kanjo_node_data::persist::store::BlockStore;
 use kanjo_node_data::query::proofs::PendingProof;
@@ -121,7 +121,7 @@ impl Publisher {
 /// The queues of the indexer and the flusher, which end when this is dropped.
 pub struct WriteBehindQueues {
     /// The queue of the indexer.
-    pub index: Sender<IndexJob>,
+    pub index: IndexQueue,
     /// Unbounded, because only one flush of an executor exists at a time.
     pub flushes: Sender<FlushJob>,
 }
@@ -129,12 +129,8 @@ pub struct WriteBehindQueues {
 impl WriteBehindQueues {
     /// Passes a job to the indexer and the flusher.
     pub(crate) fn dispatch(&self, job: PersistJob) {
-        // If the queue is full, the indexer reads the block from the log, so finality never waits
-        // for it.
-        if let Some((height, SealedSummary { index_items: facts, is_incomplete: false, .. })) =
-            job.index
-        {
-            let _ = self.index.try_send(IndexJob { height, index_items: facts });
+        if let Some((height, SealedSummary { index_items, is_incomplete: false, .. })) = job.index {
+            self.index.offer(height, index_items);
         }
         // The receiver is gone only when the node is stopping.
         job.flush.into_iter().for_each(|flush| drop(self.flushes.send(flush)));

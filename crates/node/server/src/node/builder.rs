@@ -12,7 +12,7 @@ use kanjo_node_data::metrics::{Metrics, Stage};
 use kanjo_node_data::persist::archive::Archiver;
 use kanjo_node_data::persist::data::{self, DataError, disk_free};
 use kanjo_node_data::persist::flusher::Flusher;
-use kanjo_node_data::persist::indexer::Indexer;
+use kanjo_node_data::persist::indexer::{IndexQueue, Indexer};
 use kanjo_node_data::persist::open::{OpenLedgerError, OpenedLedger};
 use kanjo_node_data::persist::pacing::{Pacing, Unpaced};
 use kanjo_node_data::persist::protocol::ActiveProtocol;
@@ -52,9 +52,6 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Number of blocks queued for the indexer. The index entries of a block full of new accounts take
-/// a few megabytes.
-const INDEX_QUEUE: usize = 64;
 /// Number of messages queued for the sequencer.
 const SEQUENCER_QUEUE: usize = 1_024;
 /// Number of final blocks by which a slow stream may lag.
@@ -293,7 +290,7 @@ impl NodeBuilder {
     ) -> Result<WriteBehindQueues, StartError> {
         self.prepare_segments_of(log.preparer())?;
         self.start_clock_monitor()?;
-        let (index, index_queue) = bounded(INDEX_QUEUE);
+        let (index, index_queue) = IndexQueue::new();
         let reader = self.reader.clone();
         let indexer = Indexer {
             lost_rows: Box::new(move |index, at| lost_rows::index_entries(&reader, index, at)),

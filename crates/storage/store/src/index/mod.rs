@@ -47,19 +47,12 @@ use std::time::Duration;
 use terms::TermBuffer;
 
 /// The default size of the block cache.
-pub const BLOCK_CACHE_BYTES: usize = 64 << 20;
+const BLOCK_CACHE_BYTES: usize = 64 << 20;
+/// The default size of the entries that are buffered before they are written as a run.
+pub const BUFFER_BYTES: usize = 64 << 20;
 /// Number of runs that triggers a compaction. Keys are uniformly distributed, so every compaction
 /// rewrites all data; on the other hand, every lookup probes each run's Bloom filter.
 const RUNS_BEFORE_COMPACTION: u8 = 32;
-/// Buffered transactions that trigger a flush, at about 60 bytes each. With one more block they
-/// still fit in a hash table of 2¹⁸ slots at its 7/8 load factor.
-const BUFFERED_TRANSACTIONS_MAX: usize = 215_000;
-/// Buffered group members that trigger a flush.
-const BUFFERED_MEMBERS_MAX: usize = 250_000;
-/// Buffered subject rows that trigger a flush.
-const BUFFERED_ROWS_MAX: usize = 250_000;
-/// Buffered terms that trigger a flush, at 16 bytes each. A simple payment has three.
-const BUFFERED_TERMS_MAX: usize = 3 * BUFFERED_TRANSACTIONS_MAX;
 /// The key of the [`Progress`].
 const PROGRESS_KEY: &[u8] = &[Keyspace::Progress as u8];
 /// The index's format version.
@@ -303,11 +296,16 @@ struct WriteBuffer {
 }
 
 impl WriteBuffer {
-    fn is_full(&self) -> bool {
-        self.transactions.len() >= BUFFERED_TRANSACTIONS_MAX
-            || self.members.len() >= BUFFERED_MEMBERS_MAX
-            || self.rows.len() + self.retired.len() >= BUFFERED_ROWS_MAX
-            || self.terms.len() >= BUFFERED_TERMS_MAX
+    /// Estimates the memory of the entries, in bytes. Tables and tree nodes are about half full,
+    /// which also leaves room for the sorted copies that a flush makes.
+    fn bytes(&self) -> usize {
+        let Self { transactions, members, rows, known, retired, terms } = self;
+        2 * (transactions.len() * size_of::<(TransactionId, (u64, u32))>()
+            + members.len() * size_of::<MemberKey>()
+            + rows.len() * size_of::<(LocationKey, RowKey)>()
+            + known.len() * size_of::<KnownKey>()
+            + retired.len() * size_of::<(RetiredKey, (u64, u32))>()
+            + terms.bytes())
     }
 
     /// Merges in the entries of a failed flush.
@@ -361,6 +359,8 @@ pub struct Index {
     path: PathBuf,
     tree: Arc<Tree>,
     memory: RwLock<MemoryLayers>,
+    /// The size of the buffer that triggers a flush.
+    buffer_bytes: usize,
     /// Serialises flushes.
     flush: Mutex<()>,
     is_damaged: AtomicBool,
@@ -383,11 +383,16 @@ impl Index {
     /// Opens the index in `dir`, or creates an empty one. If this fails because the directory is
     /// corrupt, call [`rebuild`](Self::rebuild).
     pub fn open(dir: &Path) -> Result<Self, IndexError> {
-        Self::open_with(dir, BLOCK_CACHE_BYTES)
+        Self::open_with(dir, BLOCK_CACHE_BYTES, BUFFER_BYTES)
     }
 
-    /// Works like [`open`](Self::open), with a block cache of `cache_bytes`.
-    pub fn open_with(dir: &Path, cache_bytes: usize) -> Result<Self, IndexError> {
+    /// Works like [`open`](Self::open), with a block cache of `cache_bytes` and a buffer of
+    /// `buffer_bytes`.
+    pub fn open_with(
+        dir: &Path,
+        cache_bytes: usize,
+        buffer_bytes: usize,
+    ) -> Result<Self, IndexError> {
         let failed = |source| IndexError::Store { what: "open", path: dir.to_owned(), source };
         let other_format = || IndexError::OtherFormat { path: dir.to_owned() };
         if dir.join(OLD_LAYOUT_DIR).exists() {
@@ -409,6 +414,7 @@ impl Index {
         Ok(Self {
             path: dir.to_owned(),
             memory: RwLock::new(MemoryLayers { progress, ..MemoryLayers::default() }),
+            buffer_bytes,
             flush: Mutex::default(),
             is_damaged: AtomicBool::new(false),
             compactor: Compactor::start(tree.clone()).map_err(|error| failed(error.into()))?,
@@ -479,7 +485,7 @@ impl Index {
             memory.buffer_terms(height, entries);
             memory.progress.next_height =
                 memory.progress.next_height.max(Some(height.saturating_add(1)));
-            memory.buffer.is_full()
+            memory.buffer.bytes() >= self.buffer_bytes
         };
         if full {
             compaction::await_backlog(&self.tree).map_err(self.failed("compact"))?;
@@ -539,17 +545,8 @@ impl Index {
         };
         self.write_run(&buffer, progress)?;
         self.compactor.wake();
-        drop(buffer);
-        let written = self.memory.write().flushing.take().and_then(Arc::into_inner);
-        let mut spare = written.unwrap_or_default().transactions;
-        spare.clear();
-        // The buffer may have grown far beyond its limit while the disk was full.
-        spare.shrink_to(BUFFERED_TRANSACTIONS_MAX);
-        // Reuse the allocation, unless another thread has recorded entries in the meantime.
-        let next = &mut self.memory.write().buffer.transactions;
-        if next.is_empty() {
-            *next = spare;
-        }
+        // The buffer is freed after the lock has been released.
+        self.memory.write().flushing = None;
         Ok(())
     }
 

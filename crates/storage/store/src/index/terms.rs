@@ -83,8 +83,8 @@ pub(super) struct TermBuffer {
 }
 
 impl TermBuffer {
-    pub(super) fn len(&self) -> usize {
-        self.len
+    pub(super) fn bytes(&self) -> usize {
+        self.len * size_of::<Occurrence>()
     }
 
     fn bucket_mut(&mut self, bucket: u16) -> Option<&mut Vec<Occurrence>> {

@@ -484,3 +484,18 @@ fn a_search_finds_each_term_once_across_flushes_repeats_and_pruning() {
     let found = index.search(&[3 << 60], (0, u64::MAX), true, 9).unwrap();
     assert_eq!(found.locations, [(70_000, 5), (140_000, 5)]);
 }
+
+#[test]
+fn a_full_buffer_is_written_whatever_its_entries_are() {
+    let transaction = |number: u8| IndexEntry::Transaction { id: [number; 32], position: 0 };
+    let member = |number: u8| IndexEntry::GroupMember { group: [1; 16], member: [number; 16] };
+    for entry in [transaction, member] {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Index::open_with(dir.path(), 1 << 20, 4 << 10).unwrap();
+        let index = open();
+        (0..200).for_each(|number| index.record(number.into(), &[entry(number)]).unwrap());
+        drop(index);
+        // Only what was still buffered is lost, and 4 KiB hold at most 64 of these entries.
+        assert!(open().next_height() >= Some(200 - 64));
+    }
+}
