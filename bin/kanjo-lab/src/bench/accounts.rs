@@ -14,8 +14,8 @@ use kanjo_types::quorum::Quorum;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::transaction::OPERATIONS_MAX;
 use kanjo_types::{
-    Access, Amount, ChainId, Genesis, Operation, PublicKey, SignedTransaction, TokenId, UserId,
-    WalletId, codec,
+    Access, Amount, ChainId, Genesis, Operation, PublicKey, SignedTransaction, TokenId,
+    TransactionBody, UserId, WalletId, codec,
 };
 use std::ops::Range;
 use std::time::Duration;
@@ -294,10 +294,20 @@ impl Workload {
         draft.body_with_salt(time * self.config.accounts + number).sign(key)
     }
 
-    /// Signs the first payment of each of these accounts, as one request.
-    pub fn sign_payments(&self, numbers: Range<u64>) -> CliResult<PreparedRequest> {
-        let signed = numbers.map(|number| Ok(self.sign_payment(number, &self.payer(number)?, 0)));
-        Ok(PreparedRequest::of(&signed.collect::<CliResult<Vec<_>>>()?))
+    /// Signs the first payment of each of these accounts, as one request. With the same
+    /// `valid_until_ms` these are the same transactions, so sending them again pays nothing twice.
+    pub fn sign_payments(
+        &self,
+        numbers: Range<u64>,
+        valid_until_ms: u64,
+    ) -> CliResult<PreparedRequest> {
+        let sign = |number| {
+            let (key, user, wallet) = self.payer(number)?;
+            let draft = TransactionBuilder::new(self.chain, user);
+            let body = draft.operation(self.payment(wallet, number)).body_with_salt(number);
+            Ok(TransactionBody { valid_until_ms, ..body }.sign(&key))
+        };
+        Ok(PreparedRequest::of(&numbers.map(sign).collect::<CliResult<Vec<_>>>()?))
     }
 
     /// Returns the key, user and wallet of account `number`, counted from 1.

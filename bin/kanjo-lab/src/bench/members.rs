@@ -116,10 +116,25 @@ impl TestCluster {
         let (mut cluster, genesis) = Cluster::create(&plan, dir, &binaries)?;
         cluster.members.iter_mut().for_each(|member| member.wrapper = wrapper.to_vec());
         cluster.start()?;
+        Ok((Self::of(cluster, limits)?, genesis))
+    }
+
+    /// Reads the stopped members in `dirs`. [`Self::resume`] starts them, with `node_args`.
+    pub fn open(
+        dirs: &[PathBuf],
+        node_args: &[String],
+        sentinel: Option<&PathBuf>,
+        limits: Limits,
+    ) -> CliResult<Self> {
+        let mut cluster = Cluster::open(dirs, &Binaries::find(None, sentinel.cloned())?)?;
+        cluster.members.iter_mut().for_each(|member| member.node_args = node_args.to_vec());
+        Self::of(cluster, limits)
+    }
+
+    fn of(cluster: Cluster, limits: Limits) -> CliResult<Self> {
         let clients =
             cluster.members.iter().map(|member| Client::with_limits(member.api(), limits));
-        let clients = clients.collect::<Result<_, _>>()?;
-        Ok((Self { cluster, clients }, genesis))
+        Ok(Self { clients: clients.collect::<Result<_, _>>()?, cluster })
     }
 
     /// Returns the member at `index`.

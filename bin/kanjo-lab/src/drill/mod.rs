@@ -6,6 +6,7 @@ mod recorder;
 mod regions;
 mod report;
 mod sakura;
+mod sakura_checkpoint;
 mod sakura_setup;
 mod schedule;
 mod shards;
@@ -21,7 +22,7 @@ use kanjo_cli_kit::error::CliResult;
 pub enum DrillCommand {
     /// Repeat the 2016 e-money experiment of Sakura Internet and Tech Bureau, with node failures.
     #[command(after_help = "Example:\n  kanjo drill sakura --accounts 108000 --duration 60s\n  \
-        kanjo drill sakura --only spread --report sakura.md\n  \
+        kanjo drill sakura --only spread --data ./drill --report sakura.md\n  \
         kanjo drill sakura --only one --unpaced --report killed.md\n\n\
         Starts three nodes. N accounts hold 1 … N, and each pays its whole balance, signed with\n\
         its own key. The first pass spreads payments over all nodes; the second, on a new cluster\n\
@@ -29,7 +30,8 @@ pub enum DrillCommand {
         gracefully in the first pass, killed in the second) and then recover. After each pass the\n\
         total received must equal 1 + 2 + … + N, all nodes must have the same state, and the\n\
         whole ledger is verified. By default it has the size and the pace of the original, and\n\
-        the payments of each pass take an hour.")]
+        the payments of each pass take an hour. With --data, the same command resumes a drill\n\
+        that was interrupted.")]
     Sakura(sakura::SakuraArgs),
     /// Cut off each of two regions and a witness site in turn, under load and with network delay.
     #[command(after_help = regions::HELP)]

@@ -3,12 +3,12 @@
 use crate::bench::members::HeightPoller;
 use crate::bench::print_above_bar;
 use indicatif::ProgressBar;
-use kanjo_cli_devnet::load::LoadProgress;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::output::text::grouped;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Intervals between polls of the members' heights, and between progress lines when there is no
@@ -26,7 +26,7 @@ pub struct SecondStats {
 }
 
 /// An action taken on the cluster, or a change observed in it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// Time since the start of the run.
     pub at: Duration,
@@ -34,36 +34,78 @@ pub struct Event {
     pub description: String,
 }
 
+/// The response to one request.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Response {
+    /// Time since the start of the run.
+    pub at: Duration,
+    /// The number of the request, if the run has a fixed list of them.
+    pub request: Option<usize>,
+    /// Payments in the request.
+    pub payments: u64,
+    /// Their time to finality, in microseconds.
+    pub latency_us: u64,
+}
+
+/// What has happened in a run so far.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Recording {
+    /// The length of the run, without its interruptions.
+    pub elapsed: Duration,
+    /// The responses, in the order of their arrival.
+    pub responses: Vec<Response>,
+    /// The events, in order.
+    pub events: Vec<Event>,
+}
+
+impl Recording {
+    /// Returns the number of payments in all responses.
+    pub fn total(&self) -> u64 {
+        self.responses.iter().map(|it| it.payments).sum()
+    }
+
+    /// Returns the statistics of every second, including those without a response.
+    pub fn seconds(&self) -> Vec<SecondStats> {
+        let mut responses = BTreeMap::<u64, Vec<_>>::new();
+        for Response { at, payments, latency_us, .. } in &self.responses {
+            responses.entry(at.as_secs()).or_default().push((*latency_us, *payments));
+        }
+        let end = responses.last_key_value().map_or(0, |(second, _)| second + 1);
+        (0..end).map(|at| summarize(responses.get(&at).map_or(&[], Vec::as_slice))).collect()
+    }
+}
+
 /// Records responses and events. Shared by the sender threads.
 pub struct Recorder {
-    start: Instant,
-    total: AtomicU64,
-    /// For each second, pairs of latency in microseconds and number of payments.
-    responses: Mutex<BTreeMap<u64, Vec<(u64, u64)>>>,
-    events: Mutex<Vec<Event>>,
+    /// When this recorder was created, and the length of the run at that time.
+    start: (Instant, Duration),
+    recording: Mutex<Recording>,
+}
+
+impl Default for Recorder {
+    fn default() -> Self {
+        Self::continuing(Recording::default())
+    }
 }
 
 impl Recorder {
-    /// Starts recording now.
-    pub fn new() -> Self {
-        let (responses, events) = (Mutex::default(), Mutex::default());
-        Self { start: Instant::now(), total: AtomicU64::new(0), responses, events }
+    /// Starts recording now, at the end of `recording`.
+    pub fn continuing(recording: Recording) -> Self {
+        Self { start: (Instant::now(), recording.elapsed), recording: Mutex::new(recording) }
     }
 
-    /// Records a response.
-    pub fn record_response(&self, answered: LoadProgress) {
-        self.total.fetch_max(answered.total, Ordering::Relaxed);
-        if let Ok(mut responses) = self.responses.lock() {
-            let second = responses.entry(self.start.elapsed().as_secs()).or_default();
-            second.push((answered.latency_us, answered.payments));
-        }
+    fn lock(&self) -> MutexGuard<'_, Recording> {
+        self.recording.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records a [`Response`].
+    pub fn record_response(&self, request: Option<usize>, payments: u64, latency_us: u64) {
+        self.lock().responses.push(Response { at: self.elapsed(), request, payments, latency_us });
     }
 
     /// Records an event.
     pub fn record_event(&self, what: impl Into<String>) {
-        if let Ok(mut events) = self.events.lock() {
-            events.push(Event { at: self.start.elapsed(), description: what.into() });
-        }
+        self.lock().events.push(Event { at: self.elapsed(), description: what.into() });
     }
 
     /// Shows the members' heights on `bar` until `is_over` is set. If the bar is hidden, prints a
@@ -75,7 +117,7 @@ impl Recorder {
         heights: &HeightPoller,
         is_over: &AtomicBool,
     ) {
-        let mut last_printed = Duration::ZERO;
+        let mut last_printed = self.elapsed();
         while !is_over.load(Ordering::Relaxed) {
             let line = heights.line();
             if bar.is_hidden() && self.elapsed() >= last_printed + PRINT_INTERVAL {
@@ -87,6 +129,7 @@ impl Recorder {
                     &format!("  {:>5} s  {paid} payments; {line}", last_printed.as_secs()),
                 );
             }
+            bar.set_position(self.total());
             bar.set_message(line);
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -94,21 +137,18 @@ impl Recorder {
 
     /// Returns the number of payments completed so far.
     pub fn total(&self) -> u64 {
-        self.total.load(Ordering::Relaxed)
+        self.lock().total()
     }
 
     /// Returns the time since the start of the run.
     pub fn elapsed(&self) -> Duration {
-        self.start.elapsed()
+        self.start.1 + self.start.0.elapsed()
     }
 
-    /// Returns the statistics of every second, including those without a response, and all events.
-    pub fn finish(self) -> (Vec<SecondStats>, Vec<Event>) {
-        let responses = self.responses.into_inner().unwrap_or_default();
-        let last = responses.last_key_value().map_or(0, |(second, _)| second + 1);
-        let seconds = (0..last)
-            .map(|at| responses.get(&at).map_or(SecondStats::default(), |all| summarize(all)));
-        (seconds.collect(), self.events.into_inner().unwrap_or_default())
+    /// Returns what has been recorded so far.
+    pub fn recording(&self) -> Recording {
+        let recording = self.lock().clone();
+        Recording { elapsed: self.elapsed(), ..recording }
     }
 }
 
@@ -139,14 +179,13 @@ mod tests {
     }
 
     #[test]
-    fn seconds_without_responses_are_included() {
-        let watch = Recorder::new();
-        watch.record_response(LoadProgress { total: 7, payments: 7, latency_us: 3 });
-        if let Ok(mut responses) = watch.responses.lock() {
-            responses.insert(3, vec![(1, 5)]);
-        }
-        assert_eq!(watch.total(), 7);
-        let payments: Vec<u64> = watch.finish().0.iter().map(|second| second.payments).collect();
-        assert_eq!(payments, [7, 0, 0, 5]);
+    fn a_continued_recording_includes_the_seconds_without_responses() {
+        let first = Response { at: Duration::ZERO, request: None, payments: 7, latency_us: 3 };
+        let (elapsed, responses) = (Duration::from_secs(3), vec![first]);
+        let watch = Recorder::continuing(Recording { elapsed, responses, events: Vec::new() });
+        watch.record_response(None, 5, 1);
+        assert_eq!(watch.total(), 12);
+        let payments: Vec<u64> = watch.recording().seconds().iter().map(|it| it.payments).collect();
+        assert_eq!((payments.get(..3), payments.last()), (Some(&[7, 0, 0][..]), Some(&5)));
     }
 }

@@ -8,7 +8,7 @@ use crate::report::chart::Panel;
 use crate::report::{Section, Table, optional};
 use kanjo_api::BlockSummary;
 use kanjo_api::cluster::TableRoots;
-use kanjo_cli_devnet::load::Outcome;
+use kanjo_cli_devnet::load::{Outcome, cores};
 use kanjo_cli_kit::output::format::{bytes, per_second, seconds, us_to_ms};
 use kanjo_cli_kit::output::text::{grouped, utc};
 use serde_json::{Value, json};
@@ -17,10 +17,11 @@ use std::time::Duration;
 /// A row of the comparison: its title, the result of the original experiment, and that of a pass.
 type Measure = (&'static str, &'static str, fn(&PassResult) -> String);
 
-const MEASURES: [Measure; 16] = [
+const MEASURES: [Measure; 17] = [
     ("payments", "10,800,000", |it| grouped(it.outcome.payments)),
     ("duration (s)", "", |it| seconds(it.outcome.elapsed).to_string()),
     ("payments per second, average", "3,085.77", |it| grouped(it.average())),
+    ("– per core of the nodes' machines", "129", |it| grouped(it.average() / cores() as u64)),
     ("– at the peak", "4,142", |it| grouped(it.max_rate())),
     ("– in the slowest second", "", |it| grouped(it.min_rate())),
     ("– before the outage", "", |it| optional(it.rates()[0].map(grouped))),
@@ -29,7 +30,7 @@ const MEASURES: [Measure; 16] = [
     ("time to finality, p50 (ms)", "15 s blocks", |it| grouped(it.outcome.latency_at(0.5) / 1_000)),
     ("– p99", "", |it| grouped(it.outcome.latency_at(0.99) / 1_000)),
     ("two nodes offline for (s)", "360", |it| seconds(it.outage_duration()).to_string()),
-    ("resynchronised after (s)", "about 180", |it| seconds(it.outage.recovery_time).to_string()),
+    ("resynchronised after (s)", "about 180", |it| seconds(it.recovery_time()).to_string()),
     ("– of which under load", "", |it| seconds(it.recovery_under_load()).to_string()),
     ("payments failed", "0", |it| grouped(it.outcome.failed)),
     ("received", "58,320,005,400,000", |it| optional(it.received.first().copied().map(grouped))),
@@ -50,8 +51,6 @@ pub struct PassResult {
     pub planned: bool,
     /// Time taken to create accounts on all nodes.
     pub setup: Duration,
-    /// Time from the last payment and the recovery until the end of the audit.
-    pub checks: Duration,
     /// Counts and latencies from the load generator.
     pub outcome: Outcome,
     /// Timeline of the two-node outage.
@@ -95,8 +94,12 @@ impl PassResult {
         self.outage.to.saturating_sub(self.outage.from)
     }
 
+    fn recovery_time(&self) -> Duration {
+        self.outage.recovery_time.unwrap_or_default()
+    }
+
     fn recovery_under_load(&self) -> Duration {
-        self.outcome.elapsed.saturating_sub(self.outage.to).min(self.outage.recovery_time)
+        self.outcome.elapsed.saturating_sub(self.outage.to).min(self.recovery_time())
     }
 
     /// Returns the average payments per second between two points in time.
@@ -160,9 +163,8 @@ impl PassResult {
             "Setup (not timed) took {} s. One node created the accounts, and the others\n\
              started from hard links to its files, so they shared disk space and page cache for\n\
              what was unchanged. Payments were signed as they were sent. `kanjo verify --follow`\n\
-             ran beside them at the lowest priority, and all checks ended {} s after the run.",
-            self.setup.as_secs(),
-            self.checks.as_secs()
+             ran beside them at the lowest priority.",
+            self.setup.as_secs()
         );
         let seconds = || self.seconds.iter();
         let panels = [
@@ -189,7 +191,6 @@ impl PassResult {
         json!({
             "planned": self.planned,
             "setup_seconds": seconds(self.setup),
-            "checks_seconds": seconds(self.checks),
             "payments": self.outcome.payments,
             "failed": self.outcome.failed,
             "seconds": seconds(self.outcome.elapsed),
@@ -200,7 +201,7 @@ impl PassResult {
             "p50_ms": us_to_ms(self.outcome.latency_at(0.5)),
             "p99_ms": us_to_ms(self.outcome.latency_at(0.99)),
             "offline_seconds": seconds(self.outage_duration()),
-            "recovery_seconds": seconds(self.outage.recovery_time),
+            "recovery_seconds": seconds(self.recovery_time()),
             "received": self.received.iter().map(u128::to_string).collect::<Vec<_>>(),
             "expected": self.expected.to_string(),
             "state_root": self.tables.state_root,
@@ -271,10 +272,11 @@ impl Report {
         };
         setup_section(&format!("sakura {options} --connections {}{only}", self.connections))
             .paragraph(format!(
-                "The three nodes of the original had 24 cores. In each pass, on a new ledger,\n\
+                "The three nodes of the original had 24 cores, and its load generators 24 more,\n\
+                 which its rate per core leaves out. In each pass, on a new ledger,\n\
                  {accounts} accounts with balances of 1 … {accounts} base units paid their whole\n\
-                 balance, each signing with its own key. Midway, two of the three nodes went\n\
-                 offline."
+                 balance, each signing with its own key. Like the original's, the payments had no\n\
+                 order numbers. Midway, two of the three nodes went offline."
             ))
             .paragraph(pace)
     }

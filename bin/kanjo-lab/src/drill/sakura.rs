@@ -11,10 +11,14 @@
 //! ```
 //! Each pass has its own ledger, so both start from the same state and only one needs disk space at
 //! a time. An audit of the full size takes about as long as the payments, so it runs beside them.
+//!
+//! A pass goes from one [checkpoint](Checkpoint) to the next, and its cluster is stopped between
+//! the steps. A new pass and a resumed one therefore take the same path.
 
-use super::common::{finish, retrying_limits, save};
-use super::recorder::Recorder;
+use super::common::{finish, ms, retrying_limits, save};
+use super::recorder::{Recorder, Recording};
 use super::report::{PassResult, Report};
+use super::sakura_checkpoint::Checkpoint;
 use super::sakura_setup::{self, OFFLINE_NODES, Resources, take_offline};
 use super::schedule::{ACCOUNTS, Schedule, ScheduleArgs};
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
@@ -26,12 +30,18 @@ use kanjo_cli_devnet::load::{self, LoadOptions, Outcome, Pace, Request, Source};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::duration;
 use kanjo_cli_kit::process::Process;
 use kanjo_client::{Client, Page};
+use kanjo_node::persist::read_only::is_running;
 use kanjo_types::quorum::Quorum;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Number of executors.
@@ -44,6 +54,8 @@ const BLOCKS_SHOWN: usize = 10;
 /// Timeout for the two nodes to catch up, from the last payment. Until then, a machine that cannot
 /// keep the pace has no CPU time to spare for them.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Interval at which the progress of the payments is saved.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 /// Request timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -90,7 +102,8 @@ pub struct SakuraArgs {
     /// Write the report to FILE (Markdown), with a chart of each pass next to it.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Keep the clusters in DIR/spread and DIR/one; by default each is removed after its pass.
+    /// Keep the clusters in DIR/spread and DIR/one, and resume the passes that are there. By
+    /// default each is removed after its pass.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Path of the sentinel binary (default: next to this binary).
@@ -106,29 +119,28 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
     std::fs::create_dir_all(top).map_err(|error| CliError::file(top, error))?;
     let all = args.only.map_or_else(|| vec![PassKind::Spread, PassKind::One], |only| vec![only]);
     let dirs: Vec<PathBuf> = all.iter().map(|kind| top.join(kind.name())).collect();
-    if let Some(taken) = dirs.iter().find(|dir| dir.exists()) {
-        let message = format!("{} already exists", taken.display());
-        return Err(CliError::new("already_exists", message).hint("choose another --data"));
-    }
+    let schedule = Schedule::new(args.accounts, &args.schedule);
+    let checkpoints = dirs.iter().map(|dir| Checkpoint::read(dir, &schedule.options()));
+    let checkpoints = checkpoints.collect::<CliResult<Vec<_>>>()?;
     let resources = {
         let witnesses: Vec<usize> = all.iter().map(|kind| kind.witnesses()).collect();
         Resources::check(ctx, top, args.accounts, &witnesses, args.data.is_some())?
     };
-    let schedule = Schedule::new(args.accounts, &args.schedule);
     let (only, connections) = (args.only.map(PassKind::name), args.connections);
     let mut report = Report { schedule, only, connections, passes: Vec::new() };
     let last = dirs.last().cloned();
-    for (kind, dir) in all.into_iter().zip(dirs) {
-        let (pass, audit) = PassRunner { ctx, args, schedule, planned: kind == PassKind::Spread }
-            .pass(&dir, kind, resources)?;
+    for ((kind, dir), checkpoint) in all.into_iter().zip(dirs).zip(checkpoints) {
+        let runner = PassRunner { ctx, args, schedule, resources, kind, dir: &dir };
+        let mut checkpoint = checkpoint.map_or_else(|| runner.create(), Ok)?;
+        let (pass, audit) = runner.pass(&mut checkpoint)?;
         report.passes.push(pass);
-        // The audit can take an hour, and an interruption must not lose the measurements.
+        // The audit can take an hour, and the measurements are of use without it.
         save(&report, args.report.as_deref())?;
         sakura_setup::say(ctx, "The tables are identical; waiting for the audit");
         if let Some(pass) = report.passes.last_mut() {
-            let since = Instant::now();
-            pass.verified = Some(audit.passed(pass.tables.height));
-            pass.checks += since.elapsed();
+            checkpoint.is_verified = audit.is_none_or(|audit| audit.passed(pass.tables.height));
+            checkpoint.save(&dir)?;
+            pass.verified = Some(checkpoint.is_verified);
             if !ctx.json {
                 pass.summary().print();
             }
@@ -146,15 +158,31 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
 }
 
 /// The payments, in the order of their accounts. Each request is signed shortly before it is due.
-struct Payments<'a>(&'a Workload);
+struct Payments<'a> {
+    workload: &'a Workload,
+    valid_until_ms: u64,
+    /// The numbers of the requests that have had no response.
+    requests: Vec<usize>,
+}
+
+impl<'a> Payments<'a> {
+    fn remaining(workload: &'a Workload, checkpoint: &Checkpoint) -> Self {
+        let responses = checkpoint.recording.responses.iter();
+        let answered: BTreeSet<usize> = responses.filter_map(|it| it.request).collect();
+        let all = 0..workload.config.accounts.div_ceil(PAYMENTS_PER_REQUEST) as usize;
+        let requests = all.filter(|number| !answered.contains(number)).collect();
+        Self { workload, valid_until_ms: checkpoint.valid_until_ms, requests }
+    }
+}
 
 impl Source for Payments<'_> {
     fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
-        let first = position as u64 * PAYMENTS_PER_REQUEST + 1;
-        let numbers = first..(first + PAYMENTS_PER_REQUEST).min(self.0.config.accounts + 1);
-        let signed = self.0.sign_payments(numbers)?;
+        let Some(number) = self.requests.get(position) else { return Ok(None) };
+        let first = *number as u64 * PAYMENTS_PER_REQUEST + 1;
+        let numbers = first..(first + PAYMENTS_PER_REQUEST).min(self.workload.config.accounts + 1);
+        let signed = self.workload.sign_payments(numbers, self.valid_until_ms)?;
         let (transactions, payments) = (signed.transactions, signed.payments);
-        Ok((payments > 0).then(|| Request { bytes: signed.bytes.into(), transactions, payments }))
+        Ok(Some(Request { bytes: signed.bytes.into(), transactions, payments }))
     }
 }
 
@@ -163,9 +191,13 @@ struct Audit(Process);
 
 impl Audit {
     fn start(dir: &Path, data: &Path, resources: Resources) -> CliResult<Self> {
+        // An audit that was killed has left its state behind.
+        let scratch = dir.join("audit");
+        let emptied = sakura_setup::remove(&scratch).and_then(|()| std::fs::create_dir(&scratch));
+        emptied.map_err(|error| CliError::file(&scratch, error))?;
         let mut command = Command::new("nice");
         command.args(["-n", "19"]).arg(Binary::Kanjo.path()?).args(["verify", "--follow"]);
-        command.arg("--data").arg(data).arg("--scratch").arg(dir);
+        command.arg("--data").arg(data).arg("--scratch").arg(scratch);
         command.args(resources.cache_args()).arg("--json");
         Process::spawn("kanjo verify", command, None).map(Self)
     }
@@ -189,66 +221,113 @@ struct PassRunner<'a> {
     ctx: &'a Context,
     args: &'a SakuraArgs,
     schedule: Schedule,
-    /// If set, payments go to all nodes and two stop gracefully. Otherwise they go to one node and
-    /// two are killed.
-    planned: bool,
+    resources: Resources,
+    kind: PassKind,
+    dir: &'a Path,
 }
 
 impl PassRunner<'_> {
-    /// Runs the pass, from creating a cluster in `dir` to stopping it. The audit goes on.
-    fn pass(
-        &self,
-        dir: &Path,
-        kind: PassKind,
-        resources: Resources,
-    ) -> CliResult<(PassResult, Audit)> {
-        let Self { ctx, args, planned, .. } = *self;
-        let (accounts, payments, times, legs) = (args.accounts, args.accounts, 1, None);
-        let shape = WorkloadConfig {
-            accounts,
-            payments,
-            times,
-            batch_size: legs,
+    /// Returns whether payments go to all nodes and two stop gracefully. Otherwise they go to one
+    /// node and two are killed.
+    fn is_planned(&self) -> bool {
+        self.kind == PassKind::Spread
+    }
+
+    fn workload(&self, first_member: &Path) -> CliResult<Workload> {
+        let config = WorkloadConfig {
             payments_per_request: PAYMENTS_PER_REQUEST,
             receivers: RECEIVERS,
+            ..WorkloadConfig::new(self.args.accounts)
         };
-        let operator = accounts::operator()?;
-        let plan = accounts::plan(&operator)?;
-        let (sentinel, limits) = (args.sentinel.as_ref(), retrying_limits(RESPONSE_TIMEOUT));
-        let (mut members, genesis) =
-            TestCluster::start(plan, dir, NODES, kind.witnesses(), sentinel, limits)?;
-        let bench = Workload::new(&genesis, operator, &shape)?;
+        let genesis = read_genesis(&first_member.join("genesis.json"))?;
+        Workload::new(&genesis, accounts::operator()?, &config)
+    }
 
-        let (start, first) =
-            (Instant::now(), Client::with_limits(&members.addresses_from(0), limits)?);
+    /// Creates the cluster and the receivers, takes two nodes out of the quorum, and stops it.
+    fn create(&self) -> CliResult<Checkpoint> {
+        let (plan, witnesses) = (accounts::plan(&accounts::operator()?)?, self.kind.witnesses());
+        let (sentinel, limits) = (self.args.sentinel.as_ref(), retrying_limits(RESPONSE_TIMEOUT));
+        let (mut members, _) =
+            TestCluster::start(plan, self.dir, NODES, witnesses, sentinel, limits)?;
+        let bench = self.workload(&members.member(0)?.dir)?;
+        let first = Client::with_limits(&members.addresses_from(0), limits)?;
         // The default floor would not let a single executor go on.
-        let floor = if planned { Quorum::ONE } else { Quorum { signers: 2, executors: 1 } };
+        let floor =
+            if self.is_planned() { Quorum::ONE } else { Quorum { signers: 2, executors: 1 } };
         prepare::submit(&first, &bench.set_floor(floor, "drill: two of three nodes go offline"))?;
-        sakura_setup::run(ctx, &mut members, &bench, resources)?;
-        let setup = start.elapsed();
-        sakura_setup::say(ctx, &format!("Set up after {} s; starting payments", setup.as_secs()));
+        prepare::submit(&first, &bench.receivers())?;
+        OFFLINE_NODES.into_iter().try_for_each(|index| take_offline(&mut members, index, true))?;
+        let checkpoint = Checkpoint {
+            options: self.schedule.options(),
+            members: members.names(),
+            valid_until_ms: kanjo_client::now_ms() + ms(bench.valid_for),
+            ..Checkpoint::default()
+        };
+        members.stop()?;
+        checkpoint.save(self.dir).map(|()| checkpoint)
+    }
 
-        let audit = Audit::start(dir, &members.member(0)?.dir, resources)?;
-        let watch = Recorder::new();
-        let (outcome, outage) = self.pay(&mut members, &Payments(&bench), &watch)?;
-        let ((seconds, events), paid_at) = (watch.finish(), Instant::now());
+    /// Reads the stopped cluster, whose nodes will get `node_args`.
+    fn open(&self, checkpoint: &Checkpoint, mut node_args: Vec<String>) -> CliResult<TestCluster> {
+        // The drill may resume after a reboot, and nobody would confirm the nodes' clocks.
+        node_args.extend(["--downtime-max".to_owned(), duration(ms(accounts::VALID_FOR))]);
+        let dirs: Vec<_> = checkpoint.members.iter().map(|name| self.dir.join(name)).collect();
+        // The nodes of a drill that was killed stop by themselves, which takes a while.
+        if !wait_until(RESPONSE_TIMEOUT, || !dirs.iter().any(|dir| is_running(dir))) {
+            return Err(CliError::new("in_use", format!("{} is in use", self.dir.display())));
+        }
+        let limits = retrying_limits(RESPONSE_TIMEOUT);
+        TestCluster::open(&dirs, &node_args, self.args.sentinel.as_ref(), limits)
+    }
+
+    /// Creates the accounts that are missing.
+    fn set_up(&self, checkpoint: &mut Checkpoint, bench: &Workload) -> CliResult {
+        // One node runs alone, so it has its default cache.
+        let (members, mut since) = (self.open(checkpoint, Vec::new())?, Instant::now());
+        sakura_setup::run(self.ctx, members, bench, &mut || {
+            checkpoint.setup += std::mem::replace(&mut since, Instant::now()).elapsed();
+            checkpoint.save(self.dir)
+        })?;
+        checkpoint.is_set_up = true;
+        checkpoint.save(self.dir)
+    }
+
+    /// Runs the pass from `checkpoint`, and stops the cluster. The audit goes on, unless it has
+    /// passed before.
+    fn pass(&self, checkpoint: &mut Checkpoint) -> CliResult<(PassResult, Option<Audit>)> {
+        let Self { ctx, dir, resources, .. } = *self;
+        let mut members = self.open(checkpoint, resources.cache_args())?;
+        let first_dir = members.member(0)?.dir.clone();
+        let bench = self.workload(&first_dir)?;
+        if !checkpoint.is_set_up {
+            self.set_up(checkpoint, &bench)?;
+        }
+        members.resume(&(0..checkpoint.members.len()).collect::<Vec<_>>())?;
+        // Nodes that were recovering from the outage go on with that under load.
+        if checkpoint.outage.is_none_or(|outage| outage.recovery_time.is_some()) {
+            wait_for_recovery(&members)?;
+        }
+        sakura_setup::say(ctx, &format!("The setup took {} s", checkpoint.setup.as_secs()));
+
+        let audit = (!checkpoint.is_verified).then(|| Audit::start(dir, &first_dir, resources));
+        let audit = audit.transpose()?;
+        let (last_run, outage) = self.pay(&mut members, &bench, checkpoint)?;
 
         let tables = members.compare_table_roots()?;
         let received = members.executors().into_iter().map(|it| prepare::received(&bench, &it));
         let received = received.collect::<CliResult<_>>()?;
         let page = Page { before: Some(outage.height_before + 1), limit: Some(BLOCKS_SHOWN) };
-        let blocks = first.blocks(page)?.blocks;
+        let blocks = members.member(0)?.client()?.blocks(page)?.blocks;
         members.stop()?;
         let result = PassResult {
-            planned,
-            setup,
-            checks: paid_at.elapsed(),
-            outcome,
+            planned: self.is_planned(),
+            setup: checkpoint.setup,
+            outcome: whole_outcome(&checkpoint.recording, last_run)?,
             outage,
-            seconds,
-            events,
+            seconds: checkpoint.recording.seconds(),
+            events: checkpoint.recording.events.clone(),
             received,
-            expected: shape.sum(),
+            expected: bench.config.sum(),
             tables,
             blocks,
             disk_bytes: disk_bytes(dir).map_err(|error| CliError::file(dir, error))?,
@@ -257,56 +336,87 @@ impl PassRunner<'_> {
         Ok((result, audit))
     }
 
-    /// Sends all payments while two nodes go offline and recover.
+    fn clients(&self, members: &TestCluster) -> CliResult<Vec<Client>> {
+        let client = |addresses: &str| {
+            Ok(Client::with_limits(addresses, retrying_limits(RESPONSE_TIMEOUT))?)
+        };
+        if self.is_planned() {
+            return (0..NODES).map(|index| client(&members.addresses_from(index))).collect();
+        }
+        // This client never fails over.
+        members.addresses_from(0).split(',').take(1).map(client).collect()
+    }
+
+    /// Sends the remaining payments while two nodes go offline and recover, and keeps `checkpoint`
+    /// up to date.
     fn pay(
         &self,
         members: &mut TestCluster,
-        requests: &dyn Source,
-        watch: &Recorder,
+        bench: &Workload,
+        checkpoint: &mut Checkpoint,
     ) -> CliResult<(Outcome, Outage)> {
-        let Self { ctx, args, schedule, planned } = *self;
-        let spread = if planned { NODES } else { 1 };
-        let clients = (0..spread).map(|index| {
-            let addresses = members.addresses_from(index);
-            // In the single-node pass, the client never fails over.
-            let one = addresses.split(',').next().unwrap_or_default();
-            Client::with_limits(
-                if planned { &addresses } else { one },
-                retrying_limits(RESPONSE_TIMEOUT),
-            )
-        });
-        let clients = clients.collect::<Result<Vec<Client>, _>>()?;
+        let Self { ctx, args, schedule, dir, .. } = *self;
+        let (payments, clients) = (Payments::remaining(bench, checkpoint), self.clients(members)?);
         let pace = schedule.rate.map(|rate| Pace { rate, each: PAYMENTS_PER_REQUEST });
-        let connections = args.connections;
-        let sending = LoadOptions { clients: &clients, connections, pace };
+        let sending = LoadOptions { clients: &clients, connections: args.connections, pace };
         let paid = bar(ctx, "Payments", schedule.accounts);
         let (heights, is_over) = (members.heights()?, AtomicBool::new(false));
+        let watch = Recorder::continuing(checkpoint.recording.clone());
         let note = |what: &str| {
             print_above_bar(ctx, &paid, &format!("  {:>5} s  {what}", watch.elapsed().as_secs()));
             watch.record_event(what);
         };
+        let earlier_outage = checkpoint.outage;
+        let has_ended = payments.requests.is_empty();
+        if watch.total() > 0 && !has_ended {
+            note("the drill was interrupted, and resumed after all nodes had restarted");
+        }
+        let checkpoint = Mutex::new(checkpoint);
+        let save = |outage: Option<Outage>| {
+            let mut checkpoint = checkpoint.lock().unwrap_or_else(PoisonError::into_inner);
+            checkpoint.outage = outage.or(checkpoint.outage);
+            checkpoint.recording = watch.recording();
+            checkpoint.save(dir)
+        };
         let (outcome, outage) = std::thread::scope(|scope| {
             scope.spawn(|| watch.show_progress(ctx, &paid, &heights, &is_over));
-            let load = scope.spawn(|| {
-                let outcome = load::run(&sending, requests, &|answered| {
-                    watch.record_response(answered);
-                    paid.set_position(answered.total);
-                });
-                outcome.inspect(|_| note("last payment acknowledged"))
+            scope.spawn(|| {
+                // If this fails, so does the last save, which reports it.
+                while !wait_until(CHECKPOINT_INTERVAL, || is_over.load(Ordering::Relaxed))
+                    && save(None).is_ok()
+                {}
             });
-            let outage = self.outage(members, watch, &note, &|| load.is_finished());
-            let outcome = load
-                .join()
-                .unwrap_or_else(|_| Err(CliError::new("load", "the load generator panicked")));
+            let load = scope.spawn(|| {
+                let outcome = load::run(&sending, &payments, &|it| {
+                    let request = payments.requests.get(it.position).copied();
+                    watch.record_response(request, it.payments, it.latency_us);
+                });
+                if outcome.is_ok() && !has_ended {
+                    note("last payment acknowledged");
+                }
+                outcome
+            });
+            let outage = earlier_outage
+                .map_or_else(|| self.outage(members, &watch, &note, &|| load.is_finished()), Ok);
+            // An outage that a failure of the load cut short must not count.
+            let is_failed = || load.is_finished() && watch.total() < schedule.accounts;
+            let save_outage = |outage| save((!is_failed()).then_some(outage));
+            let outage = outage.and_then(|outage| {
+                save_outage(outage)?;
+                let outage = recover(members, outage, &watch, &note, &|| load.is_finished())?;
+                save_outage(outage).map(|()| outage)
+            });
+            let outcome = load.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             is_over.store(true, Ordering::Relaxed);
             (outcome, outage)
         });
         paid.finish_and_clear();
+        save(None)?;
         Ok((outcome?, outage?))
     }
 
-    /// Takes two nodes offline and brings them back. Stops waiting for payments once the load
-    /// generator has ended, for example after an error.
+    /// Takes two nodes offline, and restarts them after the outage. Stops waiting for payments once
+    /// the load generator has ended, for example after an error.
     fn outage(
         &self,
         members: &mut TestCluster,
@@ -314,7 +424,7 @@ impl PassRunner<'_> {
         note: &dyn Fn(&str),
         has_ended: &dyn Fn() -> bool,
     ) -> CliResult<Outage> {
-        let Self { schedule, planned, .. } = *self;
+        let (schedule, planned) = (self.schedule, self.is_planned());
         wait_until(Duration::MAX, || {
             has_ended() || watch.total() >= schedule.payments_before_outage(planned)
         });
@@ -339,20 +449,50 @@ impl PassRunner<'_> {
         note("both nodes restarted");
         members.resume(&OFFLINE_NODES)?;
         note("both nodes have loaded their data and are catching up");
-        let are_back = || OFFLINE_NODES.iter().all(|index| members.is_caught_up(*index));
-        wait_until(Duration::MAX, || has_ended() || are_back());
-        if !wait_until(RECOVERY_TIMEOUT, are_back) {
-            let what = "the nodes had not caught up an hour after the last payment";
-            return Err(CliError::new("resynchronise", what));
-        }
-        note("both nodes caught up and rejoined the quorum");
-        let recovery_time = watch.elapsed().saturating_sub(to);
-        Ok(Outage { began, height_before, from, to, recovery_time })
+        Ok(Outage { began, height_before, from, to, recovery_time: None })
     }
 }
 
+fn have_recovered(members: &TestCluster) -> bool {
+    (0..NODES).all(|index| members.is_caught_up(index))
+}
+
+fn wait_for_recovery(members: &TestCluster) -> CliResult {
+    if wait_until(RECOVERY_TIMEOUT, || have_recovered(members)) {
+        return Ok(());
+    }
+    Err(CliError::new("resynchronise", "the nodes had not caught up after an hour without load"))
+}
+
+/// Waits until the nodes have recovered from `outage`, and adds the time that this took.
+fn recover(
+    members: &TestCluster,
+    outage: Outage,
+    watch: &Recorder,
+    note: &dyn Fn(&str),
+    has_ended: &dyn Fn() -> bool,
+) -> CliResult<Outage> {
+    if outage.recovery_time.is_some() {
+        return Ok(outage);
+    }
+    wait_until(Duration::MAX, || has_ended() || have_recovered(members));
+    wait_for_recovery(members)?;
+    note("both nodes caught up and rejoined the quorum");
+    Ok(Outage { recovery_time: Some(watch.elapsed().saturating_sub(outage.to)), ..outage })
+}
+
+/// Returns the outcome of all runs of a pass. It has the failures of `last_run` only, because any
+/// earlier one shows in the sum that was received.
+fn whole_outcome(recording: &Recording, last_run: Outcome) -> CliResult<Outcome> {
+    let mut latency_us = load::histogram()?;
+    let responses = &recording.responses;
+    responses.iter().for_each(|it| latency_us.saturating_record_n(it.latency_us, it.payments));
+    let elapsed = responses.last().map_or(Duration::ZERO, |it| it.at);
+    Ok(Outcome { elapsed, payments: recording.total() - last_run.failed, latency_us, ..last_run })
+}
+
 /// Timeline of the outage. Points in time are measured from the first payment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outage {
     /// When the shutdown of the first node began.
     pub began: Duration,
@@ -362,6 +502,6 @@ pub struct Outage {
     pub from: Duration,
     /// When they were restarted.
     pub to: Duration,
-    /// Time from the restart until both were voting and caught up.
-    pub recovery_time: Duration,
+    /// Time from the restart until both were voting and caught up, once they are.
+    pub recovery_time: Option<Duration>,
 }

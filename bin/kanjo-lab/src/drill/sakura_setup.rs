@@ -10,10 +10,10 @@
 //! - Only files that a node never modifies are shared.
 
 use crate::bench::accounts::Workload;
+use crate::bench::growth::disk_bytes;
 use crate::bench::members::{TestCluster, wait_until};
 use crate::bench::metrics::MetricsSample;
 use crate::bench::prepare;
-use kanjo_cli_devnet::launch::Component;
 use kanjo_cli_devnet::load::{cores, on_all_cores, on_threads};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -29,7 +29,7 @@ use std::{fs, io};
 pub const OFFLINE_NODES: [usize; 2] = [2, 1];
 /// Timeout for a member to leave the quorum or to be ejected.
 const EJECTION_TIMEOUT: Duration = Duration::from_secs(120);
-/// Timeout for a node to stop, to finish its background work, or to rejoin.
+/// Timeout for a node to finish its background work.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The directories of a member that follow from its blocks alone.
 const LEDGER_DIRS: [&str; 4] = ["log", "certificates", "state", "index"];
@@ -76,7 +76,9 @@ impl Resources {
             DISK_BYTES_FIXED + accounts * each
         });
         let disk = if keeps_data { per_pass.sum() } else { per_pass.max().unwrap_or(0) };
-        let free = kanjo_node::persist::data::disk_free(dir).unwrap_or(u64::MAX);
+        // An interrupted run has already taken a part of its space.
+        let taken = disk_bytes(dir).map_err(|error| CliError::file(dir, error))?;
+        let free = kanjo_node::persist::data::disk_free(dir).map_or(u64::MAX, |free| free + taken);
         let memory = kanjo_limits::Memory::of_process().mib() as u64;
         let resources = Self::fit(accounts, disk, free, memory.saturating_mul(1 << 20))?;
         let worst = disk + accounts * UNSHARED_BYTES_PER_ACCOUNT;
@@ -104,7 +106,7 @@ impl Resources {
             let message = lack("memory", cache * MEMORY_PARTS, memory);
             return Err(CliError::new("memory", message).hint("use fewer --accounts"));
         }
-        Ok(Self { cache_mib: (memory / MEMORY_PARTS).min(cache.max(2 << 30)) >> 20 })
+        Ok(Self { cache_mib: (memory / MEMORY_PARTS) >> 20 })
     }
 
     /// Returns the option that gives a node or an audit its cache.
@@ -123,28 +125,44 @@ pub fn take_offline(members: &mut TestCluster, index: usize, planned: bool) -> C
     Ok(())
 }
 
-/// Gives all nodes of a new cluster the accounts of `bench`.
+/// Gives all nodes the accounts of `bench`. The cluster is stopped before and after, and the
+/// [`OFFLINE_NODES`] are out of its quorum. After an interruption it can be repeated. It calls
+/// `on_progress` from time to time.
 pub fn run(
     ctx: &Context,
-    members: &mut TestCluster,
+    mut members: TestCluster,
     bench: &Workload,
-    resources: Resources,
+    on_progress: &mut dyn FnMut() -> CliResult,
 ) -> CliResult {
-    OFFLINE_NODES.into_iter().try_for_each(|index| take_offline(members, index, true))?;
+    let dirs = members.dirs();
+    members
+        .resume(&(0..dirs.len()).filter(|it| !OFFLINE_NODES.contains(it)).collect::<Vec<_>>())?;
     let client = members.executors().swap_remove(0);
-    prepare::submit(&client, &bench.receivers())?;
     say(ctx, &format!("Deriving {} keys", grouped(bench.config.accounts)));
-    let (partitions, started, mut created) = (keys_by_partition(bench)?, Instant::now(), 0);
+    // One transaction creates a chunk, so the first account shows whether all of it exists.
+    let create = |chunk: &[(u64, PublicKey)]| {
+        let Some((first, _)) = chunk.first() else { return Ok(0) };
+        match client.wallet(bench.wallet(*first)?) {
+            Err(error) if error.is_not_found() => prepare::submit(&client, &bench.create(chunk))?,
+            found => return found.map(|_| 0).map_err(CliError::from),
+        }
+        Ok(chunk.len() as u64)
+    };
+    let (partitions, started) = (keys_by_partition(bench)?, Instant::now());
+    let (mut existing, mut created) = (0, 0);
     for (done, accounts) in (1..).zip(partitions) {
         let chunks: Vec<_> = accounts.chunks(bench.config.chunk_size() as usize).collect();
-        on_threads(3 * cores(), chunks.len(), |at| {
-            prepare::submit(&client, &bench.create(chunks.get(at).copied().unwrap_or_default()))
-        })?;
-        created += accounts.len() as u64;
-        if done % 4 == 0 {
+        let work = |at| create(chunks.get(at).copied().unwrap_or_default());
+        created += on_threads(3 * cores(), chunks.len(), work)?.iter().sum::<u64>();
+        existing += accounts.len() as u64;
+        on_progress()?;
+        if done % 4 == 0 && created > 0 {
             let taken = started.elapsed().as_secs();
-            let left = taken * (bench.config.accounts - created) / created.max(1);
-            say(ctx, &format!("{taken:>5} s  {} accounts; about {left} s to go", grouped(created)));
+            let left = taken * (bench.config.accounts - existing) / created;
+            say(
+                ctx,
+                &format!("{taken:>5} s  {} accounts; about {left} s to go", grouped(existing)),
+            );
         }
     }
     say(ctx, "Waiting for the first node's index and compactions");
@@ -157,28 +175,21 @@ pub fn run(
     if !is_idle {
         return Err(CliError::new("setup", "the first node was still busy after 30 minutes"));
     }
-    for component in [Component::Node, Component::Sentinel] {
-        let process = members.member(0)?.process(component).take();
-        process.into_iter().try_for_each(|mut process| process.stop(STEP_TIMEOUT))?;
-    }
-    let source = members.member(0)?.dir.clone();
-    for index in OFFLINE_NODES {
+    members.stop()?;
+    let Some(source) = dirs.first() else { return Ok(()) };
+    for dir in OFFLINE_NODES.iter().filter_map(|index| dirs.get(*index)) {
         for name in LEDGER_DIRS {
-            let target = members.member(index)?.dir.join(name);
-            let copied =
-                fs::remove_dir_all(&target).and_then(|()| copy(&source.join(name), &target));
+            let target = dir.join(name);
+            let copied = remove(&target).and_then(|()| copy(&source.join(name), &target));
             copied.map_err(|error| CliError::file(&target, error))?;
         }
     }
-    let all = [0, 1, 2];
-    for index in all {
-        members.member(index)?.node_args = resources.cache_args();
-    }
-    members.resume(&all)?;
-    if !wait_until(STEP_TIMEOUT, || all.iter().all(|index| members.is_caught_up(*index))) {
-        return Err(CliError::new("setup", "the nodes did not rejoin with the first one's files"));
-    }
-    Ok(())
+    on_progress()
+}
+
+/// Removes a directory, if it exists.
+pub fn remove(dir: &Path) -> io::Result<()> {
+    if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
 }
 
 /// Returns the number and the key of every account, by partition.
@@ -232,6 +243,7 @@ mod tests {
             Resources::fit(10_800_000, 50 << 30, free << 30, memory << 30).map_err(|it| it.code)
         };
         assert_eq!(fit(60, 24), Ok(Resources { cache_mib: 2_048 }));
+        assert_eq!(fit(60, 96), Ok(Resources { cache_mib: 8_192 }));
         assert_eq!(fit(49, 24), Err("disk".to_owned()));
         assert_eq!(fit(60, 8), Err("memory".to_owned()));
     }

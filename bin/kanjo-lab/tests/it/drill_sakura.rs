@@ -3,6 +3,8 @@
 
 use crate::kanjo;
 use serde_json::{Value, json};
+use std::process::Stdio;
+use std::time::Duration;
 
 /// 1 + 2 + … + 108,000.
 const SUM: &str = "5832054000";
@@ -39,6 +41,54 @@ fn nothing_is_lost_while_two_of_three_nodes_stop_and_recover() {
     assert_eq!(text.matches("Z | node-").count(), 20, "expected ten blocks from each pass: {text}");
     for picture in ["sakura-1.svg", "sakura-2.svg"] {
         assert!(text.contains(picture) && report.with_file_name(picture).is_file(), "{picture}");
+    }
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e drills"]
+fn a_drill_that_is_killed_at_every_step_resumes_and_pays_each_account_once() {
+    let temporary = tempfile::tempdir().expect("a directory");
+    let drill = |duration: &str| {
+        let mut command = kanjo(temporary.path(), &["drill", "sakura", "--only", "spread"]);
+        command.args(["--accounts", "108000", "--duration", duration, "--data", "data"]);
+        command
+    };
+    let checkpoint = || {
+        let bytes = std::fs::read(temporary.path().join("data/spread/checkpoint.json"));
+        serde_json::from_slice::<Value>(&bytes.unwrap_or_default()).unwrap_or_default()
+    };
+    type IsReached = fn(&Value) -> bool;
+    let steps: [(&str, IsReached); 4] = [
+        ("the setup", |it| it["setup"]["nanos"].as_u64() > Some(0)),
+        ("the first payments", |it| !it["recording"]["responses"][0].is_null()),
+        ("the outage", |it| it["recording"]["events"].to_string().contains("one node left")),
+        ("the recovery", |it| !it["outage"].is_null()),
+    ];
+    for (step, is_reached) in steps {
+        let mut running = drill("60s").stdout(Stdio::null()).spawn().expect("it starts");
+        while !is_reached(&checkpoint()) {
+            assert!(running.try_wait().expect("a status").is_none(), "it ended before {step}");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        // Payments are then on the ledger that the checkpoint lacks.
+        std::thread::sleep(Duration::from_millis(500));
+        running.kill().and_then(|()| running.wait()).expect("it is killed");
+    }
+
+    let refused = drill("30s").output().expect("it runs");
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("--rate 1800"), "{refused:?}");
+    // The second run finds the pass finished, and reports it again.
+    for _ in 0..2 {
+        let output = drill("60s").output().expect("it runs");
+        let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        assert!(output.status.success() && json["ok"] == true, "{json:#}");
+        let pass = &json["passes"][0];
+        assert_eq!(
+            (&pass["received"], &pass["payments"]),
+            (&json!([SUM, SUM, SUM]), &json!(108_000))
+        );
+        assert_eq!(pass["events"].to_string().matches("interrupted").count(), 3, "{pass:#}");
+        assert!(pass["offline_seconds"].as_f64() >= Some(20.0), "the outage is repeated: {pass:#}");
     }
 }
 

@@ -104,6 +104,8 @@ struct LoadState<'a, S: Source + ?Sized> {
 /// A progress report, made for each response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoadProgress {
+    /// The request's position in its [`Source`].
+    pub position: usize,
     /// Payments completed so far, across all requests.
     pub total: u64,
     /// Payments in this request.
@@ -240,7 +242,8 @@ fn send<S: Source + ?Sized>(
     latency.saturating_record_n(us, request.payments.max(1));
     count(shared, &request, &answer.outcomes)?;
     let total = shared.payments.load(Ordering::Relaxed);
-    (shared.progress)(LoadProgress { total, payments: request.payments, latency_us: us });
+    let (position, payments) = (turn.position, request.payments);
+    (shared.progress)(LoadProgress { position, total, payments, latency_us: us });
     Ok(ControlFlow::Continue(()))
 }
 

@@ -7,7 +7,7 @@
 use super::TIMEOUT;
 use crate::drill::recorder::Recorder;
 use kanjo_chaos::workload::{Retries, Submitter, Workload};
-use kanjo_cli_devnet::load::{LoadProgress, Pace};
+use kanjo_cli_devnet::load::Pace;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_client::Client;
 use kanjo_types::ResultCode;
@@ -36,7 +36,7 @@ impl Load {
     /// Prepares a load of `rate` payments per second, and starts the recorder's clock.
     pub fn new(workload: Workload, nodes: Vec<Client>, rate: u64) -> Self {
         let submitter = workload.submitter(nodes, Arc::new(Retries::new(TIMEOUT, RETRY_DELAY)));
-        Self { workload, submitter, rate: rate.into(), recorder: Recorder::new() }
+        Self { workload, submitter, rate: rate.into(), recorder: Recorder::default() }
     }
 
     /// Sends payments until the workload is stopped. An error stops it.
@@ -52,8 +52,7 @@ impl Load {
                 receipts => receipts?,
             };
             let latency_us = sent_at.elapsed().as_micros() as u64;
-            let total = self.workload.history.payments().len() as u64;
-            self.recorder.record_response(LoadProgress { total, payments, latency_us });
+            self.recorder.record_response(None, payments, latency_us);
             receipts.into_iter().try_for_each(|it| it.require(ResultCode::Ok).map(drop))
         })
     }

@@ -163,7 +163,8 @@ pub fn run(ctx: &Context, args: &ShardsArgs) -> CliResult {
         audit.verified = verify(ctx, &[dir])?;
         check_interrupt(shutdown)?;
     }
-    let (seconds, events) = load.recorder.finish();
+    let recording = load.recorder.recording();
+    let (seconds, events) = (recording.seconds(), recording.events);
     let report = Report {
         args,
         join,
