@@ -47,7 +47,7 @@ pub enum Suite {
     Web,
     /// 300 seeds of the deterministic simulator.
     Sim,
-    /// The ledger's property tests and the fuzz targets, with all their cases.
+    /// The property tests, the injected faults and the fuzz targets, with all their cases.
     Properties,
     /// The README's two commands, as an ordinary user of a minimal Debian 12. Needs root.
     Fresh,
@@ -158,10 +158,12 @@ impl Suite {
             Self::Sim => {
                 nextest::run(test_programs(&["sim"])?.env("KANJO_SIM_SEEDS", "300"), results)
             }
-            Self::Properties => nextest::run(
-                &mut test_programs(&["ledger", "allocations", "fuzz", "memory"])?,
-                results,
-            ),
+            Self::Properties => {
+                let names = ["ledger", "allocations", "fuzz", "memory", "netting", "node", "types"];
+                let mut command = test_programs(&names)?;
+                command.args(["--filterset", "not binary(node) | test(/^faults::/)"]);
+                nextest::run(&mut command, results)
+            }
             Self::Upgrade => {
                 let next_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
                 nextest::run(

@@ -1,7 +1,7 @@
 //! The regular tests: `cargo xtask check` and `cargo xtask test`.
 
 use crate::compile::{self, PROGRAMS, Profile};
-use crate::process::output;
+use crate::process::{output, without_package_variables};
 use crate::report::{Phase, Report, Results};
 use crate::tools::MissingTools;
 use crate::tools::table::{CHROMIUM, CLIPPY, LINTS, NEXTEST, NODE, RUSTFMT, TESTS};
@@ -66,12 +66,19 @@ pub fn test(filter: Filter) -> Result<()> {
     }
     let selection: Vec<_> =
         ["--workspace".to_owned()].into_iter().chain(filter.text.clone()).collect();
-    report.run("Rust tests", |results| {
-        results.notes.extend(reduced_tests()?);
-        nextest::run_regular(&selection, &filter.options, &missing, results)
+    // The other tests leave a core idle at times, and these need no more than that.
+    let mut docs = None;
+    std::thread::scope(|scope| {
+        if filter.text.is_none() {
+            scope.spawn(|| docs = Some(Phase::run("doc tests", doc_tests)));
+        }
+        report.run("Rust tests", |results| {
+            results.notes.extend(reduced_tests()?);
+            nextest::run_regular(&selection, &filter.options, &missing, results)
+        });
     });
+    report.phases.extend(docs);
     if filter.text.is_none() {
-        report.run("doc tests", doc_tests);
         report.run("browser tests", |results| {
             results.unless_missing(missing.among(&[&NODE, &CHROMIUM]), |results| {
                 web::test(Profile::Dev, &["--grep", "@smoke"], results)
@@ -130,7 +137,11 @@ fn reduced_tests() -> Result<Vec<String>> {
 /// Runs the examples in doc comments, which nextest does not support.
 fn doc_tests(results: &mut Results) -> Result<()> {
     eprintln!("\n▸ cargo test --workspace --doc");
-    let ended = Profile::Dev.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]).output()?;
+    // At the lowest priority, so that they cause no timeouts in the tests beside them.
+    let cargo = Profile::Dev.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]);
+    let mut command = without_package_variables(Command::new("nice"));
+    let ended =
+        command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args()).output()?;
     let text = String::from_utf8_lossy(&ended.stdout);
     let tests = |ending: &'static str| text.lines().filter_map(move |it| it.strip_suffix(ending));
     results.passed += tests(" ... ok").count();

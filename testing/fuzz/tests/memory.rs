@@ -29,7 +29,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 static ALONE: Mutex<()> = Mutex::new(());
 
 /// Number of offsets per input at which a bogus length is written.
-const OFFSETS: usize = 400;
+const OFFSETS: usize = if cfg!(debug_assertions) { 100 } else { 400 };
 
 /// Returns the allocation limit for an input size. Targets decode more than once, and Borsh
 /// reserves up to 1 MiB for a string before reading it.

@@ -23,7 +23,9 @@ fn attacks(
 
 #[test]
 fn f_liars_of_3f_plus_1_certify_neither_a_second_history_nor_a_wrong_result() {
-    for (liars, executors) in [(1, 4), (2, 7)] {
+    // `cargo xtask e2e sim` adds the larger cluster.
+    let is_full = std::env::var_os("KANJO_SIM_SEEDS").is_some();
+    for (liars, executors) in [(1, 4)].into_iter().chain(is_full.then_some((2, 7))) {
         for attack in [SecondHistory, WrongResult] {
             let outcomes: Vec<Outcome> =
                 attacks(Byzantine, liars, executors, attack).take(ATTACKS).collect();

@@ -178,7 +178,11 @@ fn settlement_is_atomic_whenever_a_bank_goes_offline() {
     let length = (TIMES.gathering_ms + TIMES.proving_ms) / STEP_MS + 2;
     for from in 0..length {
         for (steps, crashes) in [(1, true), (1, false), (12, true), (STEPS, false)] {
-            for bank in [0, 2] {
+            // The dev profile takes the two banks in turn.
+            let is_tried = |bank: &_| {
+                if cfg!(debug_assertions) { (*bank == 0) == (from % 2 == 0) } else { true }
+            };
+            for bank in [0, 2].into_iter().filter(is_tried) {
                 let outages = [Outage { bank, from, steps, crashes }];
                 let mut network = Network::new(world(&[50, 50, 50, 50], &owed));
                 network.run(&outages);

@@ -374,10 +374,12 @@ fn every_truncation_is_refused() {
 
 #[test]
 fn every_single_changed_byte_is_refused_or_gives_another_block() {
+    const CHANGES: &[u8] =
+        if cfg!(debug_assertions) { &[0x01, 0x80] } else { &[0x01, 0x02, 0x80, 0xff] };
     for (name, block) in samples() {
         let bytes = encode_block(&block);
         for at in 0..bytes.len() {
-            for change in [0x01, 0x02, 0x80, 0xff] {
+            for change in CHANGES {
                 let mut changed = bytes.clone();
                 changed[at] ^= change;
                 let Ok(other) = decode_block(&changed, CHAIN) else { continue };

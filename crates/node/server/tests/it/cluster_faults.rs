@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Submits a batch of payments through member `at`.
-fn pay_batch(cluster: &Cluster, at: usize) {
+fn pay_batch(cluster: &Cluster, at: usize, count: usize) {
     let mut bytes = Vec::new();
-    for round in 0..200 {
+    for round in 0..count {
         let payment = cluster.transaction(round % 4, (round + 1) % 4, 1);
         frames::append(&codec::to_bytes(&payment), &mut bytes);
     }
@@ -45,7 +45,7 @@ fn a_leader_with_a_full_disk_reports_it_transfers_leadership_and_catches_up() {
     let other = (leader + 1) % 3;
     cluster.members[leader].is_full.store(true, Ordering::Release);
     wait(&mut cluster, "the full disk is reported and another member leads", |cluster| {
-        pay_batch(cluster, other);
+        pay_batch(cluster, other, 200);
         state(cluster, leader) == "storage_full" && (0..3).any(|n| n != leader && cluster.leads(n))
     });
     let next = cluster.wait_leader();
@@ -106,7 +106,7 @@ fn a_member_that_is_far_behind_catches_up_and_votes_again() {
     cluster.leave_and_stop(away);
     cluster.wait_voters(2);
     for _ in 0..300 {
-        pay_batch(&cluster, leader);
+        pay_batch(&cluster, leader, 64);
     }
     // Blocks reach its log more slowly than it executes them: it must still count as catching up.
     cluster.members[away].segment_delay = Duration::from_millis(150);

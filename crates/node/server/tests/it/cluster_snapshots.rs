@@ -255,7 +255,8 @@ pub fn place_holds(cluster: &mut Cluster, at: usize, count: usize) -> Vec<Pendin
     });
     let signed = cluster.draft(0).operations(vec![hold; count]).sign(&key(0)).unwrap();
     submit(cluster, at, &signed);
-    (0..).take(count).map(|operation| PendingId::derive(signed.body.id(), operation, 0)).collect()
+    let id = signed.body.id();
+    (0..).take(count).map(|operation| PendingId::derive(id, operation, 0)).collect()
 }
 
 pub fn post_holds(cluster: &mut Cluster, at: usize, holds: &[PendingId]) {

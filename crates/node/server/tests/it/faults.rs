@@ -199,7 +199,7 @@ fn a_power_failure_at_any_write_loses_nothing_acknowledged() {
     let mut disk = FaultyDisk::new(40);
     let mut model = Model::default();
     let mut rng = SeededRng::new(40);
-    for round in 0..25u64 {
+    for round in 0..if cfg!(debug_assertions) { 10 } else { 25u64 } {
         // Some power failures hit during startup, some long after it.
         disk.crash_after(1 + rng.below(if round % 3 == 0 { 30 } else { 250 }));
         if let Ok(node) = ledger.try_start_on(&disk) {
