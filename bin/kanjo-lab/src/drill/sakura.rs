@@ -198,7 +198,7 @@ impl Audit {
         let mut command = Command::new("nice");
         command.args(["-n", "19"]).arg(Binary::Kanjo.path()?).args(["verify", "--follow"]);
         command.arg("--data").arg(data).arg("--scratch").arg(scratch);
-        command.args(resources.cache_args()).arg("--json");
+        command.args(resources.cache_args()).args(["--json", "--stop-with-stdin"]);
         Process::spawn("kanjo verify", command, None).map(Self)
     }
 

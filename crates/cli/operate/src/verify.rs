@@ -58,6 +58,9 @@ pub struct VerifyArgs {
     anchor: Option<Address>,
     #[command(flatten)]
     rpc: RpcArgs,
+    /// Give up when standard input closes. For programs that run the audit as a child process.
+    #[arg(long, hide = true)]
+    stop_with_stdin: bool,
 }
 
 /// Runs the audit. For a backup, also returns the members that it lacks.
@@ -66,6 +69,13 @@ fn audit(
     scratch: &Path,
     progress: &mut dyn FnMut(Progress),
 ) -> CliResult<(Report, Option<Vec<String>>)> {
+    if args.stop_with_stdin {
+        std::thread::spawn(|| {
+            // An error ends the input too.
+            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+            std::process::exit(1);
+        });
+    }
     let cache_bytes = args.cache_mib.map(|mib| (mib as usize) << 20);
     let cache_bytes = cache_bytes.unwrap_or(Workspace::default().cache_bytes);
     let workspace = Workspace { cache_bytes, scratch: scratch.to_owned() };
