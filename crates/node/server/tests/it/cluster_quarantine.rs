@@ -8,15 +8,13 @@ use kanjo_transport::Rejection;
 
 use bytes::Bytes;
 use common::cluster::Cluster;
-use common::key;
-use kanjo_client::TransactionBuilder;
 use kanjo_consensus::vote::{SignedVote, decode_votes, encode_votes};
 use kanjo_integrity::client::{LocalSigner, Signer};
 use kanjo_integrity::rules::VoteRequest;
 use kanjo_transport::bus::{BoxFuture, Bus, Handler, Topic};
 use kanjo_transport::mesh::{Limits, Mesh, MeshConfig, Peer};
+use kanjo_types::Hash;
 use kanjo_types::membership::{MemberStatus, MembershipChange};
-use kanjo_types::{Hash, Operation, ResultCode};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
@@ -118,9 +116,7 @@ fn a_member_with_different_results_is_quarantined_and_the_others_continue() {
     cluster.assert_agree(Duration::from_secs(20));
     assert_eq!(status_of_2(&cluster, leader), MemberStatus::Quarantined);
     let change = MembershipChange::Readmit { member: 2, reason: "new memory".to_owned() };
-    let draft = TransactionBuilder::new(cluster.genesis.chain_id(), cluster.users[0]);
-    let signed = draft.operation(Operation::ChangeMembership { change }).sign(&key(0)).unwrap();
-    assert_eq!(cluster.record(leader, &signed), Some(ResultCode::Ok));
+    cluster.change_membership(leader, change);
     wait_for(&mut cluster, leader, MemberStatus::Voting);
     cluster.wait_voters(3);
     cluster.assert_agree(Duration::from_secs(20));

@@ -3,8 +3,8 @@
 use crate::common::cluster::Cluster;
 use kanjo_integrity::client::{Signer, SignerError};
 use kanjo_integrity::rules::{Refusal, VoteRequest};
+use kanjo_types::Hash;
 use kanjo_types::membership::{MembershipChange, Notice};
-use kanjo_types::{Hash, Operation, ResultCode};
 use std::time::{Duration, Instant};
 
 /// Asserts that the sentinel of the stopped member `n` signs nothing more for epoch 0.
@@ -43,10 +43,7 @@ fn a_removed_member_cannot_sign_for_its_last_epoch() {
     let removed = (leader + 1) % 3;
     let member = u16::try_from(removed).unwrap();
     let change = MembershipChange::Remove { member, reason: "compromised".to_owned() };
-    let draft = kanjo_client::TransactionBuilder::new(cluster.genesis.chain_id(), cluster.users[0]);
-    let draft = draft.operation(Operation::ChangeMembership { change });
-    let signed = draft.sign(&crate::common::key(0)).unwrap();
-    assert_eq!(cluster.record(leader, &signed), Some(ResultCode::Ok));
+    cluster.change_membership(leader, change);
     let node = cluster.members[removed].node.take().unwrap();
     let deadline = Instant::now() + Duration::from_secs(60);
     while node.stop_reason().is_none() {

@@ -19,6 +19,7 @@ use kanjo_types::genesis::VoterEndpoint;
 use kanjo_types::membership::{
     Attestor, MemberKind, MemberStatus, MembershipChange, Notice, NoticeSignature,
 };
+use kanjo_types::outcome::Refusal;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -499,13 +500,26 @@ impl Cluster {
         self.wallets.iter().map(|wallet| balance(&client, *wallet, VSM)).collect()
     }
 
+    /// Has the governor change the membership through member `at`. The leader refuses that until it
+    /// knows that enough voters are up, which can be after the first payment.
+    pub fn change_membership(&self, at: usize, change: MembershipChange) {
+        let draft = self.draft(0).operation(kanjo_types::Operation::ChangeMembership { change });
+        let signed = draft.sign(&key(0)).expect("a transaction");
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            match self.client(at).submit_for_outcome(&signed) {
+                Ok(SubmitOutcome::Recorded { result: ResultCode::Ok, .. }) => return,
+                Ok(SubmitOutcome::Refused { refusal: Refusal::TooFewVoters, .. })
+                    if Instant::now() < deadline => {}
+                other => panic!("the membership was not changed: {other:?}"),
+            }
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
     /// Has the governor set the quorum floor through member `at`, and waits until all know it.
     pub fn set_floor(&mut self, at: usize, floor: Option<kanjo_types::quorum::Quorum>) {
-        let change = MembershipChange::SetFloor { floor, reason: "test".to_owned() };
-        let draft = TransactionBuilder::new(self.genesis.chain_id(), self.users[0]);
-        let signed = draft.operation(kanjo_types::Operation::ChangeMembership { change });
-        let signed = signed.sign(&key(0)).expect("a transaction");
-        assert_eq!(self.record(at, &signed), Some(ResultCode::Ok));
+        self.change_membership(at, MembershipChange::SetFloor { floor, reason: "test".to_owned() });
         self.assert_agree(Duration::from_secs(20));
     }
 
