@@ -3,6 +3,7 @@
 use crate::bench::members::HeightPoller;
 use crate::bench::print_above_bar;
 use indicatif::ProgressBar;
+use kanjo_cli_devnet::load::LoadProgress;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::output::text::grouped;
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,8 @@ pub struct Response {
     pub request: Option<usize>,
     /// Payments in the request.
     pub payments: u64,
+    /// Those of them that were refused or failed.
+    pub failed: u64,
     /// Their time to finality, in microseconds.
     pub latency_us: u64,
 }
@@ -98,9 +101,17 @@ impl Recorder {
         self.recording.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a [`Response`].
-    pub fn record_response(&self, request: Option<usize>, payments: u64, latency_us: u64) {
-        self.lock().responses.push(Response { at: self.elapsed(), request, payments, latency_us });
+    /// Records a response in which every payment succeeded.
+    pub fn record_success(&self, payments: u64, latency_us: u64) {
+        let at = self.elapsed();
+        self.lock().responses.push(Response { at, request: None, payments, failed: 0, latency_us });
+    }
+
+    /// Records the response to the request with this number.
+    pub fn record_response(&self, request: Option<usize>, progress: LoadProgress) {
+        let LoadProgress { payments, failed, latency_us, .. } = progress;
+        let at = self.elapsed();
+        self.lock().responses.push(Response { at, request, payments, failed, latency_us });
     }
 
     /// Records an event.
@@ -180,10 +191,11 @@ mod tests {
 
     #[test]
     fn a_continued_recording_includes_the_seconds_without_responses() {
-        let first = Response { at: Duration::ZERO, request: None, payments: 7, latency_us: 3 };
+        let at = Duration::ZERO;
+        let first = Response { at, request: None, payments: 7, failed: 0, latency_us: 3 };
         let (elapsed, responses) = (Duration::from_secs(3), vec![first]);
         let watch = Recorder::continuing(Recording { elapsed, responses, events: Vec::new() });
-        watch.record_response(None, 5, 1);
+        watch.record_success(5, 1);
         assert_eq!(watch.total(), 12);
         let payments: Vec<u64> = watch.recording().seconds().iter().map(|it| it.payments).collect();
         assert_eq!((payments.get(..3), payments.last()), (Some(&[7, 0, 0][..]), Some(&5)));

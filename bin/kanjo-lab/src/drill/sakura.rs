@@ -388,8 +388,7 @@ impl PassRunner<'_> {
             });
             let load = scope.spawn(|| {
                 let outcome = load::run(&sending, &payments, &|it| {
-                    let request = payments.requests.get(it.position).copied();
-                    watch.record_response(request, it.payments, it.latency_us);
+                    watch.record_response(payments.requests.get(it.position).copied(), it);
                 });
                 if outcome.is_ok() && !has_ended {
                     note("last payment acknowledged");
@@ -481,14 +480,15 @@ fn recover(
     Ok(Outage { recovery_time: Some(watch.elapsed().saturating_sub(outage.to)), ..outage })
 }
 
-/// Returns the outcome of all runs of a pass. It has the failures of `last_run` only, because any
-/// earlier one shows in the sum that was received.
+/// Returns the outcome of all runs of a pass. It counts the failures of all, but describes only one
+/// of `last_run`.
 fn whole_outcome(recording: &Recording, last_run: Outcome) -> CliResult<Outcome> {
     let mut latency_us = load::histogram()?;
     let responses = &recording.responses;
     responses.iter().for_each(|it| latency_us.saturating_record_n(it.latency_us, it.payments));
     let elapsed = responses.last().map_or(Duration::ZERO, |it| it.at);
-    Ok(Outcome { elapsed, payments: recording.total() - last_run.failed, latency_us, ..last_run })
+    let failed = responses.iter().map(|it| it.failed).sum();
+    Ok(Outcome { elapsed, payments: recording.total() - failed, failed, latency_us, ..last_run })
 }
 
 /// Timeline of the outage. Points in time are measured from the first payment.
@@ -504,4 +504,22 @@ pub struct Outage {
     pub to: Duration,
     /// Time from the restart until both were voting and caught up, once they are.
     pub recovery_time: Option<Duration>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::recorder::Response;
+    use super::*;
+
+    #[test]
+    fn a_resumed_pass_counts_the_failures_before_its_interruption() {
+        let at = Duration::ZERO;
+        let response = |failed| Response { at, request: None, payments: 10, failed, latency_us: 1 };
+        let recording = Recording { responses: [3, 0].map(response).into(), ..Default::default() };
+        let latency_us = load::histogram().unwrap();
+        let last_run =
+            Outcome { elapsed: at, payments: 10, failed: 0, first_failure: None, latency_us };
+        let outcome = whole_outcome(&recording, last_run).unwrap();
+        assert_eq!((outcome.payments, outcome.failed), (17, 3));
+    }
 }

@@ -110,6 +110,8 @@ pub struct LoadProgress {
     pub total: u64,
     /// Payments in this request.
     pub payments: u64,
+    /// Transactions of this request that were refused or failed.
+    pub failed: u64,
     /// Microseconds since this request's actual or scheduled send time.
     pub latency_us: u64,
 }
@@ -240,18 +242,19 @@ fn send<S: Source + ?Sized>(
     let answer = client.submit_frames(&request.bytes)?;
     let us = u64::try_from(from.elapsed().as_micros()).unwrap_or(u64::MAX).max(1);
     latency.saturating_record_n(us, request.payments.max(1));
-    count(shared, &request, &answer.outcomes)?;
+    let failed = count(shared, &request, &answer.outcomes)?;
     let total = shared.payments.load(Ordering::Relaxed);
     let (position, payments) = (turn.position, request.payments);
-    (shared.progress)(LoadProgress { position, total, payments, latency_us: us });
+    (shared.progress)(LoadProgress { position, total, payments, failed, latency_us: us });
     Ok(ControlFlow::Continue(()))
 }
 
+/// Adds the outcomes of a request to the totals, and returns how many are not successes.
 fn count<S: Source + ?Sized>(
     shared: &LoadState<'_, S>,
     request: &Request<'_>,
     outcomes: &[SubmitOutcome],
-) -> CliResult {
+) -> CliResult<u64> {
     if outcomes.len() != request.transactions {
         return Err(CliError::new(
             "bad_response",
@@ -271,7 +274,7 @@ fn count<S: Source + ?Sized>(
             first.get_or_insert_with(|| describe(outcome));
         }
     }
-    Ok(())
+    Ok(failed)
 }
 
 fn succeeded(outcome: &SubmitOutcome) -> bool {
