@@ -3,7 +3,6 @@
 use crate::bench::members::HeightPoller;
 use crate::bench::print_above_bar;
 use indicatif::ProgressBar;
-use kanjo_cli_devnet::load::LoadProgress;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::output::text::grouped;
 use serde::{Deserialize, Serialize};
@@ -101,17 +100,19 @@ impl Recorder {
         self.recording.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records a response in which every payment succeeded.
-    pub fn record_success(&self, payments: u64, latency_us: u64) {
+    /// Records the response to a request of `payments`, of which some may have `failed`. The request
+    /// has a number if the run can be resumed.
+    pub fn record_response(
+        &self,
+        request: Option<usize>,
+        payments: u64,
+        failed: u64,
+        latency_us: u64,
+    ) {
+        // The time is read under the lock, so that the responses are in its order.
+        let mut recording = self.lock();
         let at = self.elapsed();
-        self.lock().responses.push(Response { at, request: None, payments, failed: 0, latency_us });
-    }
-
-    /// Records the response to the request with this number.
-    pub fn record_response(&self, request: Option<usize>, progress: LoadProgress) {
-        let LoadProgress { payments, failed, latency_us, .. } = progress;
-        let at = self.elapsed();
-        self.lock().responses.push(Response { at, request, payments, failed, latency_us });
+        recording.responses.push(Response { at, request, payments, failed, latency_us });
     }
 
     /// Records an event.
@@ -195,7 +196,7 @@ mod tests {
         let first = Response { at, request: None, payments: 7, failed: 0, latency_us: 3 };
         let (elapsed, responses) = (Duration::from_secs(3), vec![first]);
         let watch = Recorder::continuing(Recording { elapsed, responses, events: Vec::new() });
-        watch.record_success(5, 1);
+        watch.record_response(None, 5, 0, 1);
         assert_eq!(watch.total(), 12);
         let payments: Vec<u64> = watch.recording().seconds().iter().map(|it| it.payments).collect();
         assert_eq!((payments.get(..3), payments.last()), (Some(&[7, 0, 0][..]), Some(&5)));

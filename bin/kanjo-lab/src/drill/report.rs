@@ -17,10 +17,11 @@ use std::time::Duration;
 /// A row of the comparison: its title, the result of the original experiment, and that of a pass.
 type Measure = (&'static str, &'static str, fn(&PassResult) -> String);
 
-const MEASURES: [Measure; 17] = [
+const MEASURES: [Measure; 18] = [
     ("payments", "10,800,000", |it| grouped(it.outcome.payments)),
     ("duration (s)", "", |it| seconds(it.outcome.elapsed).to_string()),
     ("payments per second, average", "3,085.77", |it| grouped(it.average())),
+    ("– until all nodes have them", "", |it| grouped(it.replicated_rate())),
     ("– per core of the nodes' machines", "129", |it| grouped(it.average() / cores() as u64)),
     ("– at the peak", "4,142", |it| grouped(it.max_rate())),
     ("– in the slowest second", "", |it| grouped(it.min_rate())),
@@ -100,6 +101,13 @@ impl PassResult {
 
     fn recovery_under_load(&self) -> Duration {
         self.outcome.elapsed.saturating_sub(self.outage.to).min(self.recovery_time())
+    }
+
+    /// Returns the payments per second until the stopped nodes have caught up too. If that is after
+    /// the last payment, the average alone would flatter the cluster.
+    fn replicated_rate(&self) -> u64 {
+        let end = self.outcome.elapsed.max(self.outage.to + self.recovery_time());
+        per_second(self.outcome.payments, end)
     }
 
     /// Returns the average payments per second between two points in time.

@@ -18,7 +18,7 @@
 use super::common::{finish, ms, retrying_limits, save};
 use super::recorder::{Recorder, Recording};
 use super::report::{PassResult, Report};
-use super::sakura_checkpoint::Checkpoint;
+use super::sakura_checkpoint::{self, Checkpoint, creation_marker};
 use super::sakura_setup::{self, OFFLINE_NODES, Resources, take_offline};
 use super::schedule::{ACCOUNTS, Schedule, ScheduleArgs};
 use crate::bench::accounts::{self, Workload, WorkloadConfig};
@@ -34,7 +34,7 @@ use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::output::text::duration;
 use kanjo_cli_kit::process::Process;
 use kanjo_client::{Client, Page};
-use kanjo_node::persist::read_only::is_running;
+use kanjo_runtime::files::sync_parent;
 use kanjo_types::quorum::Quorum;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -117,6 +117,7 @@ pub fn run(ctx: &Context, args: &SakuraArgs) -> CliResult {
     kanjo_cli_kit::interrupt::remove_on_interrupt(temporary.path().to_path_buf());
     let top = args.data.as_deref().unwrap_or(temporary.path());
     std::fs::create_dir_all(top).map_err(|error| CliError::file(top, error))?;
+    let _lock = sakura_checkpoint::lock(ctx, top, RESPONSE_TIMEOUT)?;
     let all = args.only.map_or_else(|| vec![PassKind::Spread, PassKind::One], |only| vec![only]);
     let dirs: Vec<PathBuf> = all.iter().map(|kind| top.join(kind.name())).collect();
     let schedule = Schedule::new(args.accounts, &args.schedule);
@@ -245,6 +246,9 @@ impl PassRunner<'_> {
 
     /// Creates the cluster and the receivers, takes two nodes out of the quorum, and stops it.
     fn create(&self) -> CliResult<Checkpoint> {
+        let marker = creation_marker(self.dir);
+        let emptied = std::fs::write(&marker, "").and_then(|()| sakura_setup::remove(self.dir));
+        emptied.map_err(|error| CliError::file(self.dir, error))?;
         let (plan, witnesses) = (accounts::plan(&accounts::operator()?)?, self.kind.witnesses());
         let (sentinel, limits) = (self.args.sentinel.as_ref(), retrying_limits(RESPONSE_TIMEOUT));
         let (mut members, _) =
@@ -264,7 +268,9 @@ impl PassRunner<'_> {
             ..Checkpoint::default()
         };
         members.stop()?;
-        checkpoint.save(self.dir).map(|()| checkpoint)
+        checkpoint.save(self.dir)?;
+        let removed = std::fs::remove_file(&marker).and_then(|()| sync_parent(&marker));
+        removed.map(|()| checkpoint).map_err(|error| CliError::file(&marker, error))
     }
 
     /// Reads the stopped cluster, whose nodes will get `node_args`.
@@ -272,10 +278,6 @@ impl PassRunner<'_> {
         // The drill may resume after a reboot, and nobody would confirm the nodes' clocks.
         node_args.extend(["--downtime-max".to_owned(), duration(ms(accounts::VALID_FOR))]);
         let dirs: Vec<_> = checkpoint.members.iter().map(|name| self.dir.join(name)).collect();
-        // The nodes of a drill that was killed stop by themselves, which takes a while.
-        if !wait_until(RESPONSE_TIMEOUT, || !dirs.iter().any(|dir| is_running(dir))) {
-            return Err(CliError::new("in_use", format!("{} is in use", self.dir.display())));
-        }
         let limits = retrying_limits(RESPONSE_TIMEOUT);
         TestCluster::open(&dirs, &node_args, self.args.sentinel.as_ref(), limits)
     }
@@ -388,7 +390,8 @@ impl PassRunner<'_> {
             });
             let load = scope.spawn(|| {
                 let outcome = load::run(&sending, &payments, &|it| {
-                    watch.record_response(payments.requests.get(it.position).copied(), it);
+                    let request = payments.requests.get(it.position).copied();
+                    watch.record_response(request, it.payments, it.failed, it.latency_us);
                 });
                 if outcome.is_ok() && !has_ended {
                     note("last payment acknowledged");

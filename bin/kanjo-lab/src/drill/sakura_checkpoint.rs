@@ -6,10 +6,15 @@
 
 use super::recorder::Recording;
 use super::sakura::Outage;
+use super::sakura_setup::say;
+use crate::bench::members::wait_until;
+use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_runtime::files::{Readers, replace};
+use rustix::io::{FdFlags, fcntl_setfd};
 use serde::{Deserialize, Serialize};
-use std::path::Path;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const FILE: &str = "checkpoint.json";
@@ -35,13 +40,37 @@ pub struct Checkpoint {
     pub is_verified: bool,
 }
 
+/// Returns the file that exists while the pass in `dir` is being created. It tells a directory that
+/// an interrupted drill has left, and that may be removed, from one of the user's.
+pub fn creation_marker(dir: &Path) -> PathBuf {
+    dir.with_added_extension("creating")
+}
+
+/// Locks the directory of all passes, for this process and all that it starts from now on. The
+/// nodes of an interrupted drill stop by themselves, but hold their ports and files until then.
+///
+/// # Errors
+/// `in_use` if another drill, or one of its processes, still runs after `timeout`.
+pub fn lock(ctx: &Context, top: &Path, timeout: Duration) -> CliResult<File> {
+    let lock = File::open(top).map_err(|error| CliError::file(top, error))?;
+    if lock.try_lock().is_err() {
+        say(ctx, "Waiting for the processes of an earlier drill to end");
+        if !wait_until(timeout, || lock.try_lock().is_ok()) {
+            return Err(CliError::new("in_use", format!("{} is in use", top.display())));
+        }
+    }
+    // Without this flag, children inherit the descriptor and with it the lock.
+    fcntl_setfd(&lock, FdFlags::empty()).map_err(|error| CliError::file(top, error))?;
+    Ok(lock)
+}
+
 impl Checkpoint {
-    /// Reads the checkpoint of the pass in `dir`, or returns `None` if there is no such directory.
+    /// Reads the checkpoint of the pass in `dir`, or returns `None` if the pass must be created.
     ///
     /// # Errors
     /// `already_exists` if `dir` holds no pass that can be resumed with the schedule's `options`.
     pub fn read(dir: &Path, options: &str) -> CliResult<Option<Self>> {
-        if !dir.exists() {
+        if !dir.exists() || creation_marker(dir).exists() {
             return Ok(None);
         }
         let refusal = |why: &str| {

@@ -64,6 +64,13 @@ fn a_drill_that_is_killed_at_every_step_resumes_and_pays_each_account_once() {
         ("the outage", |it| it["recording"]["events"].to_string().contains("one node left")),
         ("the recovery", |it| !it["outage"].is_null()),
     ];
+    // The first run ends before it has a checkpoint.
+    let mut early = drill("60s").stdout(Stdio::null()).spawn().expect("it starts");
+    while !temporary.path().join("data/spread/node-1").exists() {
+        assert!(early.try_wait().expect("a status").is_none(), "it ended at once");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    early.kill().and_then(|()| early.wait()).expect("it is killed");
     for (step, is_reached) in steps {
         let mut running = drill("60s").stdout(Stdio::null()).spawn().expect("it starts");
         while !is_reached(&checkpoint()) {

@@ -52,7 +52,7 @@ impl Load {
                 receipts => receipts?,
             };
             let latency_us = sent_at.elapsed().as_micros() as u64;
-            self.recorder.record_success(payments, latency_us);
+            self.recorder.record_response(None, payments, 0, latency_us);
             receipts.into_iter().try_for_each(|it| it.require(ResultCode::Ok).map(drop))
         })
     }
