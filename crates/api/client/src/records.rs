@@ -2,11 +2,13 @@
 //! carry.
 
 use crate::client::{Client, Page, page_query};
-use crate::error::ClientError;
-use kanjo_api::{HistoryPage, RecordPage, RecordView};
+use crate::error::{ClientError, Optional as _};
+use kanjo_api::submit::{describe_original, taken_external_id};
+use kanjo_api::{HistoryPage, RecordPage, RecordView, SubmitOutcome};
+use kanjo_types::label::ExternalIdRecord;
 use kanjo_types::money::{AdminAction, ReversalEvidence};
-use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Address, BridgeId, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{Address, BridgeId, TokenId, TransactionBody, TransactionId, UserId, WalletId};
 
 /// That whose rows are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +47,29 @@ impl Client {
     /// Any [`ClientError`]; [`ClientError::is_not_found`] if there is no such row.
     pub fn record(&self, table: Table, key: RowKey) -> Result<RecordView, ClientError> {
         self.transport.get_json(&row_path(table, key))
+    }
+
+    /// Fetches the row of `external_ids` with this key, or `None` if there is none.
+    ///
+    /// # Errors
+    /// Any other [`ClientError`].
+    pub fn external_id(&self, key: RowKey) -> Result<Option<ExternalIdRecord>, ClientError> {
+        Ok(match self.record(Table::ExternalIds, key).optional()?.map(|view| view.record) {
+            Some(Record::ExternalId(record)) => Some(*record),
+            _ => None,
+        })
+    }
+
+    /// Explains that `body` has failed as a duplicate, and names the original. Returns `None` for
+    /// any other outcome, or if the original cannot be read.
+    #[must_use]
+    pub fn explain_duplicate(
+        &self,
+        body: &TransactionBody,
+        outcome: &SubmitOutcome,
+    ) -> Option<String> {
+        let original = self.external_id(taken_external_id(body, outcome)?).ok()??;
+        Some(describe_original(&original).1)
     }
 
     /// Fetches versions of a row, newest first.

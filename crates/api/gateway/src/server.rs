@@ -288,6 +288,10 @@ async fn submit(gateway: Arc<Gateway>, request: Request) -> Response {
     let reply = gateway.forwarder.submit(&client, &caller, transactions).await;
     let height = reply.as_deref().map_or(0, highest_block);
     let timeline = gateway.forwarder.upstream.note_height(height);
-    (timeline.map(|it| [(TIMELINE_HEADER, it)]), format.respond(&caller, reply).await)
+    let original = match format.taken_external_id(&reply) {
+        Some(key) => gateway.forwarder.external_id(key).await,
+        None => None,
+    };
+    (timeline.map(|it| [(TIMELINE_HEADER, it)]), format.respond(&caller, reply, original).await)
         .into_response()
 }

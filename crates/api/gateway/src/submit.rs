@@ -18,6 +18,7 @@ use kanjo_http::server::read_submission;
 use kanjo_limits::{Caller, FairSemaphore, Permit};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::record::{Record, RowKey};
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{TransactionBody, codec};
 use std::sync::LazyLock;
@@ -101,8 +102,22 @@ pub async fn read_transactions(
 }
 
 impl ResponseFormat {
+    /// Returns the key of the row of `external_ids` that the response should name, if a
+    /// transaction in JSON has failed as a duplicate.
+    #[must_use]
+    pub fn taken_external_id(&self, reply: &Reply) -> Option<RowKey> {
+        let Self::Transaction(body) = self else { return None };
+        kanjo_api::submit::taken_external_id(body, reply.as_ref().ok()?.first()?)
+    }
+
     /// Returns the response for a request's reply, which has one outcome for each transaction.
-    pub async fn respond(self, caller: &Caller, reply: Reply) -> Response {
+    /// `original` is the row of [`Self::taken_external_id`].
+    pub async fn respond(
+        self,
+        caller: &Caller,
+        reply: Reply,
+        original: Option<Record>,
+    ) -> Response {
         let mut outcomes = match (reply, &self) {
             (Ok(outcomes), _) => outcomes,
             (Err(mut error), Self::Transaction(body)) if error.body.code == "outcome_unknown" => {
@@ -118,9 +133,12 @@ impl ResponseFormat {
         };
         let encode = move || match self {
             Self::Transaction(body) => {
-                match kanjo_api::submit::answer(&body, outcomes.swap_remove(0)) {
-                    Ok(submitted) => Json(submitted).into_response(),
-                    Err(problem) => ApiError::from(problem).into_response(),
+                match (kanjo_api::submit::answer(&body, outcomes.swap_remove(0)), original) {
+                    (Ok(submitted), _) => Json(submitted).into_response(),
+                    (Err(problem), Some(Record::ExternalId(original))) => {
+                        ApiError::from(problem.with_original(&original)).into_response()
+                    }
+                    (Err(problem), _) => ApiError::from(problem).into_response(),
                 }
             }
             Self::Binary => {

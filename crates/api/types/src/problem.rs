@@ -3,6 +3,7 @@
 use crate::events::EventId;
 use crate::{SubmitOutcome, schema};
 use kanjo_types::TransactionId;
+use kanjo_types::label::ExternalIdRecord;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use serde::{Deserialize, Serialize};
@@ -33,6 +34,8 @@ pub struct ErrorBody {
     pub outcome: Option<Box<SubmitOutcome>>,
     /// The transaction whose outcome is unknown.
     pub transaction_id: Option<Box<TransactionId>>,
+    /// With `external_id_taken`: the id of the transaction, user or wallet that has it.
+    pub duplicate_of: Option<Box<String>>,
     /// With `ledger_restored`: the end of the last block that the client shares with the ledger.
     pub resume_after: Option<Box<EventId>>,
 }
@@ -49,6 +52,7 @@ impl ErrorBody {
             position: None,
             outcome: None,
             transaction_id: None,
+            duplicate_of: None,
             resume_after: None,
         }
     }
@@ -69,6 +73,13 @@ impl ErrorBody {
     #[must_use]
     pub fn with_transaction(self, id: TransactionId) -> Self {
         Self { transaction_id: Some(Box::new(id)), ..self }
+    }
+
+    /// Names what already has the external id of a request.
+    #[must_use]
+    pub fn with_original(self, original: &ExternalIdRecord) -> Self {
+        let (id, detail) = crate::submit::describe_original(original);
+        Self { detail, duplicate_of: Some(id.into()), ..self }
     }
 }
 
@@ -122,6 +133,9 @@ struct ProblemDetails {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::TransactionId>)]
     transaction_id: Option<TransactionId>,
+    /// With `external_id_taken`: the id of the transaction, user or wallet that has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicate_of: Option<String>,
     /// With `ledger_restored`: the last block that the client is known to share with the ledger.
     #[serde(skip_serializing_if = "Option::is_none")]
     common_height: Option<u64>,
@@ -147,6 +161,7 @@ impl From<ErrorBody> for ProblemDetails {
             position: body.position.map(NonZeroU32::get),
             outcome: body.outcome.map(|it| *it),
             transaction_id: body.transaction_id.map(|it| *it),
+            duplicate_of: body.duplicate_of.map(|it| *it),
             common_height: body.resume_after.as_ref().map(|it| it.height),
             resume_after: body.resume_after.map(|it| *it),
         }

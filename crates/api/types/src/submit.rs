@@ -6,7 +6,9 @@
 
 use crate::{ErrorBody, SubmitOutcome};
 use kanjo_types::id::{ActionId, BundleId, OrderId, PaymentRequestId, PendingId, ScheduleId};
+use kanjo_types::label::{ExternalIdRecord, LabelSubject};
 use kanjo_types::quota::Resource;
+use kanjo_types::record::RowKey;
 use kanjo_types::transaction::{NewItem, RefusalError};
 use kanjo_types::{Operation, ResultCode, TransactionBody, TransactionId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -134,6 +136,40 @@ fn quotas_used_by(operation: &Operation) -> &'static [Resource] {
             _ => &[Resource::StorageBytes],
         },
     }
+}
+
+/// Returns the key of the row of `external_ids` because of which `body` has failed as a duplicate.
+/// There is no such row if the transaction itself has the id twice.
+#[must_use]
+pub fn taken_external_id(body: &TransactionBody, outcome: &SubmitOutcome) -> Option<RowKey> {
+    let &SubmitOutcome::Recorded {
+        id,
+        result: ResultCode::ExternalIdTaken,
+        failed_operation: Some(index),
+        ..
+    } = outcome
+    else {
+        return None;
+    };
+    let (target, label) = body.operations.get(index as usize)?.as_label()?;
+    Some(RowKey::external_id(target.subject(id).kind(), label.external_id?, body.author))
+}
+
+/// Returns the id of the transaction, user or wallet that has an external id, and the explanation
+/// for a request that has repeated it.
+#[must_use]
+pub fn describe_original(original: &ExternalIdRecord) -> (String, String) {
+    let (noun, id) = match original.subject {
+        LabelSubject::User(user) => ("user", user.to_string()),
+        LabelSubject::Wallet(wallet) => ("wallet", wallet.to_string()),
+        LabelSubject::Payment { transaction, .. } => ("transaction", transaction.to_string()),
+    };
+    let detail = format!(
+        "This is a duplicate: the external id {:?} belongs to {noun} {id}, which stands. Use \
+         another external id only for something new.",
+        original.external_id
+    );
+    (id, detail)
 }
 
 /// Returns the response for the transaction `body`, which had this outcome.

@@ -221,7 +221,7 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
              --valid-for, it must not exceed rules.replay_window_ms of the genesis"
         }
         "idempotency_conflict" => "repeat the first command unchanged, or use another key",
-        "external_id_taken" => "find it: kanjo user list --external-id ID (or wallet list)",
+        "external_id_taken" => "find it: kanjo payment list --external-id ID (or user list)",
         "wallet_not_empty" | "wallet_closed" => "check the wallet: kanjo wallet show WALLET",
         "refund_exceeds_payment" => {
             "name an amount that, with earlier refunds, is within the payment"

@@ -415,7 +415,7 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
         {
             Ok(SendOutcome::Recorded { id, height, position, replayed })
         }
-        SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
+        outcome @ SubmitOutcome::Recorded { id, height, result, failed_operation, .. } => {
             let is_implied = |one: &&Operation| {
                 matches!(
                     one,
@@ -427,10 +427,12 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             let count = signed.body.operations.iter().filter(|one| !is_implied(one)).count();
             let at = failed_operation.filter(|_| count > 1);
             let at = at.map_or_else(String::new, |at| format!(" at operation {}", at + 1));
-            let message = format!(
-                "{} Nothing was changed; recorded as failed{at} in block {height}, transaction \
-                 {id}.",
+            let detail = client.explain_duplicate(&signed.body, &outcome).unwrap_or_else(|| {
                 kanjo_api::submit::failure_detail(&signed.body, result, failed_operation)
+            });
+            let message = format!(
+                "{detail} Nothing was changed; recorded as failed{at} in block {height}, \
+                 transaction {id}."
             );
             let fail = CliError {
                 transaction: Some(Box::new(id)),

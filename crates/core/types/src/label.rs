@@ -64,6 +64,18 @@ pub enum LabelSubject {
     },
 }
 
+impl LabelTarget {
+    /// Returns what a label of the transaction with this id names.
+    #[must_use]
+    pub fn subject(self, transaction: TransactionId) -> LabelSubject {
+        match self {
+            Self::User(user) => LabelSubject::User(user),
+            Self::Wallet(wallet) => LabelSubject::Wallet(wallet),
+            Self::Operation(operation) => LabelSubject::Payment { transaction, operation },
+        }
+    }
+}
+
 impl LabelSubject {
     /// Returns the kind of the subject.
     #[must_use]

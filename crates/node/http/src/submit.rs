@@ -3,11 +3,13 @@
 use super::Api;
 use super::access::check_conditions;
 use super::limits::caller;
+use super::lookup::wait_final;
 use super::{cluster, forward, passkey, readiness, replay, timeline};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use kanjo_api::retry::highest_block;
 use kanjo_api::submit::{Submitted, answer};
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
@@ -15,10 +17,12 @@ use kanjo_gateway::{Transactions, client_of, read_transactions};
 use kanjo_http::ApiError;
 use kanjo_http::QueryRules;
 use kanjo_http::server::Streamed;
+use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::{Permit, Reason, WAITED_TOO_LONG};
 use kanjo_node_data::health::Health;
 use kanjo_node_engine::pipeline::submission::Submission;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::author_of;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{SignedTransaction, codec};
@@ -87,7 +91,19 @@ async fn read_and_run(api: &Api, request: Request) -> Result<Response, ApiError>
         api.metrics.activity.record_submission(arrival.elapsed());
         api.metrics.submit_latency.observe(arrival.elapsed());
     }
-    Ok(format.respond(&caller, reply).await)
+    let original = match format.taken_external_id(&reply) {
+        Some(key) => external_id(api, key, reply.as_deref().map_or(0, highest_block)).await,
+        None => None,
+    };
+    Ok(format.respond(&caller, reply, original).await)
+}
+
+/// Returns a row of `external_ids`, once the block at `height` is final on this node.
+async fn external_id(api: &Api, key: RowKey, height: u64) -> Option<Record> {
+    wait_final(api, height).await.ok()?;
+    let ledger = api.reader.ledger.read();
+    let row = ledger.auxiliary(Table::ExternalIds).get(&key)?;
+    (row.location().height <= height).then(|| row.record.clone())
 }
 
 /// Submits a transaction that this node has signed, and returns once it has succeeded.

@@ -7,6 +7,7 @@
 //! - Every posting belongs to exactly one fact, in order, and a fact has at most two.
 //! - A failed transaction concerns only wallets whose owners signed it, because anyone can name
 //!   any wallet in one.
+//! - A duplicate declines nothing, because its external id is that of a request that succeeded.
 
 use crate::query::rows::newest_location;
 use kanjo_api::events::{
@@ -100,7 +101,7 @@ impl<'a> Source<'a> {
         let mut list = FactList { source: self, items: items.collect(), facts: Vec::new() };
         if self.entry.result.is_ok() {
             list.add_effects();
-        } else {
+        } else if self.entry.result != ResultCode::ExternalIdTaken {
             list.add_requests();
         }
         if list.facts.is_empty() {

@@ -257,7 +257,15 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
             engine.commits.record(height, position);
             Ok((height, id))
         }
-        Ok(SubmitOutcome::Recorded { result, .. }) => failed(result),
+        Ok(outcome @ SubmitOutcome::Recorded { result, .. }) => {
+            match client.explain_duplicate(&signed.body, &outcome) {
+                Some(detail) => {
+                    let error = result_error(result, "").detail(detail);
+                    Err(CommitFailure { error, result: Some(result) })
+                }
+                None => failed(result),
+            }
+        }
         Ok(SubmitOutcome::Refused { refusal: refusal @ Refusal::GrowthBudgetExceeded, field }) => {
             let state = ResultCode::QuotaExceeded.sqlstate();
             Err(SqlError::new(state, refusal.message()).detail(field).into())
