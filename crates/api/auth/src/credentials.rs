@@ -50,7 +50,7 @@ pub enum Scope {
     Replicate,
     /// Read metrics.
     Monitor,
-    /// Administer a node.
+    /// Administer a node. At a Wallets Manager: order freezes and chargebacks, and replay webhooks.
     Administer,
     /// Make requests on behalf of other clients.
     Proxy,

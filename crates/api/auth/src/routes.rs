@@ -146,6 +146,8 @@ route_table! {
         get "/v1/tokens/{id}/holders" READ_ALL => statistics::holders,
         get "/v1/payments/{id}" READ_OWN => payment::payment,
         get "/v1/payments" READ_OWN => payment::payments,
+        get "/v1/movements/{id}" READ_OWN => payment::movement,
+        get "/v1/movements" READ_OWN => payment::movements,
         get "/v1/holds/{id}" READ_OWN => payment::hold,
         get "/v1/holds" READ_OWN => payment::holds,
         get "/v1/payment-requests/{id}" READ_OWN => payment::payment_request,

@@ -8,9 +8,11 @@ use kanjo_api::journal::{
     JournalEntry, JournalPage, PaymentPage, PaymentView, Statement, StatementQuery,
 };
 use kanjo_api::payee_name::is_valid_payee_name;
-use kanjo_api::payments::{HoldPage, HoldView, PaymentQuery, PaymentRequestView};
-use kanjo_types::journal::Side;
-use kanjo_types::{PaymentRequestId, PendingId, TokenId, UserId, WalletId};
+use kanjo_api::payments::{
+    HoldPage, HoldView, MovementPage, MovementView, PaymentQuery, PaymentRequestView,
+};
+use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::{PaymentId, PaymentRequestId, PendingId, TokenId, UserId, WalletId};
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -178,6 +180,27 @@ impl Client {
     /// Any [`ClientError`].
     pub fn payments(&self, query: &PaymentQuery) -> Result<PaymentPage, ClientError> {
         self.transport.get_json(&format!("/v1/payments?{}", encode_payment_query(query)))
+    }
+
+    /// Fetches a payment or any other movement of money.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn movement(&self, id: PaymentId) -> Result<MovementView, ClientError> {
+        self.transport.get_json(&format!("/v1/movements/{id}"))
+    }
+
+    /// Fetches a page of the movements that match a query: those of one `kind`, or all but fees.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn movements(
+        &self,
+        query: &PaymentQuery,
+        kind: Option<PostingKind>,
+    ) -> Result<MovementPage, ClientError> {
+        let kind = kind.map(|it| format!("kind={}&", it.name())).unwrap_or_default();
+        self.transport.get_json(&format!("/v1/movements?{kind}{}", encode_payment_query(query)))
     }
 
     /// Fetches a hold with its status and timeline.

@@ -1,5 +1,5 @@
-//! Payments, holds and payment requests: the lookup by id, with the evidence for a refund, the
-//! search by external id, and lists.
+//! Payments, other movements, holds and payment requests: the lookup by id, with the evidence for a
+//! refund, the search by external id, and lists.
 
 use super::access::{Caller, forbidden};
 use super::accounts::keys_after;
@@ -15,12 +15,13 @@ use super::transaction::{find_location, withheld_transaction};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
+use kanjo_api::feed::Term;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
 use kanjo_api::payments::History as _;
 use kanjo_api::payments::{
-    HoldPage, HoldView, PAYMENTS_PAGE_MAX, PaymentQuery, PaymentRequestView, PaymentStatus,
-    item_label, labelled_item, row_of_item,
+    HoldPage, HoldView, MovementPage, MovementView, PAYMENTS_PAGE_MAX, PaymentQuery,
+    PaymentRequestView, PaymentStatus, item_label, labelled_item, row_of_item, row_versions,
 };
 use kanjo_api::schema;
 use kanjo_http::ApiError;
@@ -30,7 +31,7 @@ use kanjo_node_data::persist::index_keys;
 use kanjo_node_data::query::history::version_at;
 use kanjo_node_data::query::journal::token_unit;
 use kanjo_node_data::query::payment_list::{
-    Bounds, Filter, IndexScan, Place, Source, VersionScan, hold_keys,
+    Bounds, Filter, IndexScan, Place, Source, TermScan, VersionScan, hold_keys,
 };
 use kanjo_node_data::query::payments::{HoldDraft, PaymentDraft};
 use kanjo_node_data::query::reader::Reader;
@@ -48,6 +49,8 @@ use kanjo_types::{
     PaymentId, PaymentRequestId, PendingId, Record, Table, TokenId, TransactionId, UserId,
     WalletId, codec,
 };
+use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Maximum number of tokens in a wallet whose payments are listed together.
@@ -247,9 +250,14 @@ async fn payments_of_operation(
         let mut drafts = Vec::new();
         for transaction in paying.iter().rev() {
             let postings = (0..).zip(&transaction.postings);
-            for (number, it) in
-                postings.filter(|(_, it)| it.kind.is_payment() || it.kind == PostingKind::Refund)
-            {
+            let postings = match filter.has_all_movements {
+                true => filter.candidates(transaction),
+                false => Vec::from_iter(
+                    postings
+                        .filter(|(_, it)| it.kind.is_payment() || it.kind == PostingKind::Refund),
+                ),
+            };
+            for (number, it) in postings {
                 let is_own = item.is_some() || it.operation == operation;
                 if is_own && history.may_read_posting(transaction, it) {
                     drafts.extend(history.matching_draft(&filter, transaction, number, it)?);
@@ -257,6 +265,53 @@ async fn payments_of_operation(
             }
         }
         Ok((drafts, None))
+    })
+    .await
+}
+
+/// Works like [`payments_of_operation`] for all movements, and adds the refunds and reversals that
+/// have inherited the operation's `external_id`.
+async fn movements_of_operation(
+    api: &Arc<Api>,
+    caller: &Caller,
+    recorded: RecordedOperation,
+    external_id: String,
+    filter: Filter,
+    cursor: Option<Place>,
+    limit: usize,
+) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
+    // A refund can match although its payment does not.
+    let kind = filter.kind.filter(|it| *it == PostingKind::Fee);
+    let all = Filter { kind, has_all_movements: true, ..Filter::default() };
+    let (own, next) = payments_of_operation(api, caller, recorded, all, cursor, limit).await?;
+    wait_final(api, own.iter().map(|it| it.row.height()).max().unwrap_or(0)).await?;
+    read(api, caller, move |history| {
+        let (mut drafts, mut transactions) = (Vec::new(), BTreeMap::new());
+        for PaymentDraft { view, transaction, row, .. } in own {
+            let number = view.id.posting;
+            let legs = [number, number + 1].into_iter();
+            // Between banks, the filter may select the other leg.
+            for number in legs.take(1 + usize::from(view.payer_token.is_some())) {
+                let Some(it) = transaction.postings.get(number as usize) else { continue };
+                if history.may_read_posting(&transaction, it) {
+                    drafts.extend(history.matching_draft(&filter, &transaction, number, it)?);
+                }
+            }
+            let Some(at) = row.at else { continue };
+            let newest = VersionLink::new(Table::Refunds, RowKey::refund(row.payment), at);
+            let versions = row_versions(history, newest)?.into_iter();
+            transactions.extend(versions.map(|it| (it.transaction.at(), it.transaction)));
+        }
+        let filter = Filter { external_id: Some(external_id), ..filter };
+        for transaction in transactions.values() {
+            for (number, it) in transaction.movements() {
+                let is_return = matches!(it.kind, PostingKind::Refund | PostingKind::Reversal);
+                if is_return && history.may_read_posting(transaction, it) {
+                    drafts.extend(history.matching_draft(&filter, transaction, number, it)?);
+                }
+            }
+        }
+        Ok((drafts, next))
     })
     .await
 }
@@ -312,7 +367,7 @@ fn parse_query(
             ..=query.max_amount.map_or(u128::MAX, |it| it.0),
         author,
         external_id: query.external_id.clone().filter(|_| is_failed),
-        item: None,
+        ..Filter::default()
     };
     let cursor = query.cursor.as_deref().map(parse_cursor).transpose()?;
     Ok((filter, cursor, page_limit(query.limit).min(PAYMENTS_PAGE_MAX)))
@@ -358,39 +413,142 @@ pub(super) async fn payments(
     caller: Caller,
     Query(query): Query<PaymentQuery>,
 ) -> ApiResult<PaymentPage> {
-    use PaymentStatus::{Expired, Failed, Held, Released};
+    let (filter, cursor, limit) = parse_payment_query(&api, &caller, &query)?;
+    let (transaction_id, (drafts, next)) = match searched_id(&query) {
+        Some(id) => match labelled_operation(&api, &caller, id, query.namespace)? {
+            Some(it) => {
+                let page = payments_of_operation(&api, &caller, it, filter, cursor, limit).await?;
+                (Some(it.transaction), page)
+            }
+            None => return Ok(Json(PaymentPage::default())),
+        },
+        None => (None, list(&api, &caller, filter, cursor, limit).await?),
+    };
+    let with_evidence = transaction_id.is_some() && drafts.len() == 1;
+    let payments = payment_views(&api, &caller, drafts, with_evidence).await?;
+    Ok(Json(PaymentPage { transaction_id, payments, next_cursor: next.map(cursor_text) }))
+}
+
+/// Works like [`parse_query`], and refuses the statuses that only holds have.
+fn parse_payment_query(
+    api: &Api,
+    caller: &Caller,
+    query: &PaymentQuery,
+) -> Result<(Filter, Option<Place>, usize), ApiError> {
+    use PaymentStatus::{Expired, Held, Released};
     if matches!(query.status, Some(Held | Released | Expired)) {
         return Err(ApiError::bad_request("Only holds have this status; see /v1/holds.", "status"));
     }
-    let (filter, cursor, limit) = parse_query(&api, &caller, &query)?;
-    if let Some(external_id) = query.external_id.as_deref().filter(|_| query.status != Some(Failed))
-    {
-        let Some(labelled) = labelled_operation(&api, &caller, external_id, query.namespace)?
-        else {
-            return Ok(Json(PaymentPage::default()));
-        };
-        let (drafts, next) =
-            payments_of_operation(&api, &caller, labelled, filter, cursor, limit).await?;
-        let is_single = drafts.len() == 1;
-        let payments = payment_views(&api, &caller, drafts, is_single).await?;
-        return Ok(Json(PaymentPage {
-            transaction_id: Some(labelled.transaction),
-            payments,
-            next_cursor: next.map(cursor_text),
-        }));
-    }
+    parse_query(api, caller, query)
+}
+
+/// Returns the external id whose operation a query asks for. Failures have assigned none.
+fn searched_id(query: &PaymentQuery) -> Option<&str> {
+    query.external_id.as_deref().filter(|_| query.status != Some(PaymentStatus::Failed))
+}
+
+/// Returns a page of a list, and the cursor of the next.
+async fn list(
+    api: &Arc<Api>,
+    caller: &Caller,
+    filter: Filter,
+    cursor: Option<Place>,
+    limit: usize,
+) -> Result<(Vec<PaymentDraft>, Option<Place>), ApiError> {
     let states =
-        filter.wallet.map_or(Ok(Vec::new()), |wallet| states_of(&api, wallet, filter.token))?;
-    wait_final(&api, states.iter().map(|(.., at)| at.height).max().unwrap_or(0)).await?;
-    wait_indexed(&api).await?;
-    let (drafts, next) = read(&api, &caller, move |history| {
+        filter.wallet.map_or(Ok(Vec::new()), |wallet| states_of(api, wallet, filter.token))?;
+    wait_final(api, states.iter().map(|(.., at)| at.height).max().unwrap_or(0)).await?;
+    wait_indexed(api).await?;
+    read(api, caller, move |history| {
         let reader = history.reader;
         let source = Source::new(reader, &filter, cursor, &states, complete_from(reader)?)?;
         Ok(history.payment_page(source, &filter, cursor, limit)?)
     })
-    .await?;
-    let payments = payment_views(&api, &caller, drafts, false).await?;
-    Ok(Json(PaymentPage { transaction_id: None, payments, next_cursor: next.map(cursor_text) }))
+    .await
+}
+
+async fn movement_views(
+    api: &Arc<Api>,
+    caller: &Caller,
+    drafts: Vec<PaymentDraft>,
+) -> Result<Vec<MovementView>, ApiError> {
+    let sides: Vec<_> = drafts.iter().map(|it| it.sides).collect();
+    let views = payment_views(api, caller, drafts, false).await?.into_iter().zip(sides);
+    Ok(views.map(|(view, [from, to])| MovementView { from, to, ..view.into() }).collect())
+}
+
+/// Returns a payment, or any other posting that changed what a wallet owns, with its present
+/// status and its timeline.
+#[utoipa::path(get, path = "/v1/movements/{id}", tag = "journal", operation_id = "get_movement",
+    params(("id" = schema::PaymentId, Path, description = "Its transaction and the number of its posting.")),
+    responses((status = 200, body = MovementView, description = "The movement."), (status = 404), (status = 410)))]
+pub(super) async fn movement(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(id): Path<PaymentId>,
+) -> ApiResult<MovementView> {
+    let at = find_location(&api, id.transaction).await?.ok_or_else(unknown_payment)?;
+    let shared = api.clone();
+    let draft = read(&api, &caller, move |history| {
+        let transaction = history.read(at)?;
+        let found = transaction.movements().find(|(number, _)| *number == id.posting);
+        match found.filter(|(_, it)| history.may_read_posting(&transaction, it)) {
+            Some((number, it)) => Ok(history.movement_draft(&transaction, number, it)),
+            None if history.viewer.reads_ledger() => Ok(None),
+            None => Err(withheld_transaction(&shared, unknown_payment())),
+        }
+    });
+    let views = movement_views(&api, &caller, Vec::from_iter(draft.await?)).await?;
+    views.into_iter().next().map(Json).ok_or_else(unknown_payment)
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct KindQuery {
+    kind: Option<PostingKind>,
+}
+
+/// Lists all movements of money, with the filters and pages of `/v1/payments`: also issuances,
+/// redemptions, refunds, reversals and interest.
+///
+/// An external id finds the movements of its operation, followed by the refunds and reversals that
+/// have inherited it. If the id was never assigned, a client with the scope `read-all` gets the
+/// attempts with that id that failed, as far as this node holds their blocks.
+#[utoipa::path(get, path = "/v1/movements", tag = "journal", operation_id = "find_movements",
+    params(PaymentQuery,
+        ("kind" = Option<schema::PostingKind>, Query, description = "The rule that moved the money; by default any but `fee`.")),
+    responses((status = 200, body = MovementPage, description = "A page of movements."), (status = 404), (status = 410)))]
+pub(super) async fn movements(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Query(query): Query<PaymentQuery>,
+    Query(KindQuery { kind }): Query<KindQuery>,
+) -> ApiResult<MovementPage> {
+    let (filter, cursor, limit) = parse_payment_query(&api, &caller, &query)?;
+    let filter = Filter { kind, has_all_movements: true, ..filter };
+    let searched = match searched_id(&query) {
+        Some(id) => Some((id.to_owned(), labelled_operation(&api, &caller, id, query.namespace)?)),
+        None => None,
+    };
+    let (drafts, next) = match searched {
+        None => list(&api, &caller, filter, cursor, limit).await?,
+        Some((id, Some(it))) => {
+            movements_of_operation(&api, &caller, it, id, filter, cursor, limit).await?
+        }
+        Some((id, None)) if query.status.is_none() && caller.reads_ledger() => {
+            let (external_id, status) = (Some(id.clone()), Some(PaymentStatus::Failed));
+            let filter = Filter { status, author: query.namespace, external_id, ..filter };
+            wait_indexed(&api).await?;
+            read(&api, &caller, move |history| {
+                let bounds = Bounds::new(history.reader, &filter.time_ms, cursor)?;
+                let scan = TermScan::new(history.reader, Term::ExternalId(&id), bounds);
+                Ok(history.payment_page(Source::Terms(scan), &filter, cursor, limit)?)
+            })
+            .await?
+        }
+        Some((_, None)) => Default::default(),
+    };
+    let movements = movement_views(&api, &caller, drafts).await?;
+    Ok(Json(MovementPage { movements, next_cursor: next.map(cursor_text) }))
 }
 
 /// Completes drafts once their rows are final.

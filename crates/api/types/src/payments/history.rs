@@ -2,6 +2,7 @@
 
 use super::{PaymentStep, PaymentStepKind};
 use crate::history::VersionLink;
+use crate::journal::is_booked;
 use kanjo_types::codec::DecodeError;
 use kanjo_types::journal::{
     Account, AccountPair, Item, Posting, PostingKind, Postings, all_postings,
@@ -61,8 +62,9 @@ pub struct StoredTransaction {
     pub failure: Option<ResultCode>,
 }
 
-/// Returns the payments, the refund or the hold that an operation asks for. If a split of all that
-/// is there fails, the amounts that depend on its total are unknown, and are given as zero.
+/// Returns the payments, the refund, the hold or the redemption that an operation asks for. If a
+/// split of all that is there fails, the amounts that depend on its total are unknown, and are
+/// given as zero.
 fn attempts(operation: u32, request: &Operation) -> Vec<Posting> {
     let attempt =
         |kind, token: &TokenId, (from, to): (&WalletId, &WalletId), amount, reference: &str| {
@@ -93,6 +95,7 @@ fn attempts(operation: u32, request: &Operation) -> Vec<Posting> {
         Operation::Refund(Refund { token, from, to, amount, reference, .. }) => {
             vec![attempt(PostingKind::Refund, token, (from, to), *amount, reference)]
         }
+        Operation::Redeem { .. } => Vec::from_iter(Posting::implied_by(operation, request)),
         Operation::PayRequest(PayRequest { request, token, from, to, amount }) => {
             let payment = attempt(PostingKind::Payment, token, (from, to), *amount, "");
             vec![payment.with_item(Item::Request(*request))]
@@ -121,7 +124,7 @@ fn attempts(operation: u32, request: &Operation) -> Vec<Posting> {
     }
 }
 
-/// Returns the payments, refunds and holds that operations ask for, with their value dates.
+/// Returns all that operations ask to be paid, held or redeemed, with the value dates.
 #[must_use]
 pub fn all_attempts(operations: &[Operation]) -> Postings {
     let mut all = Postings::new();
@@ -160,7 +163,10 @@ impl StoredTransaction {
     /// Returns [`DecodeError`] if the entry is not from a valid block.
     pub fn new(entry: Entry) -> Result<Self, DecodeError> {
         let body = decode_signed(&entry.raw)?.0.body;
-        let (postings, failure) = if !entry.result.is_ok() {
+        let (postings, failure) = if entry.result == ResultCode::ExternalIdTaken {
+            // A duplicate is no further attempt, and its order must not be listed as failed.
+            (Postings::new(), Some(entry.result))
+        } else if !entry.result.is_ok() {
             (all_attempts(&body.operations), Some(entry.result))
         } else if let Some((posting, result)) = bounced(&entry, &body) {
             ([posting].into(), Some(result))
@@ -178,7 +184,19 @@ impl StoredTransaction {
 
     /// Returns the payments, made or failed, with their numbers.
     pub fn payments(&self) -> impl Iterator<Item = (u32, &Posting)> {
-        (0..).zip(&self.postings).filter(|(_, it)| self.failure.is_some() || it.kind.is_payment())
+        self.movements().filter(|(_, it)| match self.failure {
+            Some(_) => it.kind != PostingKind::Redeem,
+            None => it.kind.is_payment(),
+        })
+    }
+
+    /// Returns the postings that change what a wallet owns, and the attempts that failed, with
+    /// their numbers. Setting money aside and releasing it are no movements.
+    pub fn movements(&self) -> impl Iterator<Item = (u32, &Posting)> {
+        let is_movement = |it: &Posting| {
+            it.kind.is_payment() || is_booked(it) && it.from.party().or(it.to.party()).is_some()
+        };
+        (0..).zip(&self.postings).filter(move |(_, it)| self.failure.is_some() || is_movement(it))
     }
 
     /// Returns whether a posting from a wallet of `owner` was made, or was attempted with that

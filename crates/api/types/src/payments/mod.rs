@@ -5,6 +5,7 @@
 
 mod history;
 mod labels;
+mod movements;
 mod returns;
 
 pub use history::{
@@ -14,6 +15,7 @@ pub use labels::{
     PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
     row_of_item,
 };
+pub use movements::{MovementPage, MovementView};
 pub use returns::{ReturnRow, Returns};
 
 use crate::journal::{OperationLabel, PaymentView};

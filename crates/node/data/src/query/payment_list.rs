@@ -8,6 +8,7 @@
 //! | failed, refunded or reversed payments; holds | the index, which has only these |
 //! | the payments of a wallet | the version chains of its states |
 //! | the payments of a schedule | its versions |
+//! | the failed payments with an external id | the inverted index |
 //! | all payments | the blocks |
 //!
 //! # Invariants
@@ -18,16 +19,18 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::{self, VERSION_STRIDE, find_state_version};
+use crate::persist::terms;
 use crate::query::payments::PaymentDraft;
 use crate::query::reader::Reader;
 use crate::query::state_history::ScanError;
 use crate::query::transactions::TransactionReader;
+use kanjo_api::feed::Term;
 use kanjo_api::history::VersionLink;
-use kanjo_api::payments::{PaymentStatus, StoredTransaction};
+use kanjo_api::payments::{History as _, PaymentStatus, StoredTransaction};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
 use kanjo_store::log::ReadError;
-use kanjo_types::journal::{Item, Posting};
+use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::stored::Location;
@@ -58,6 +61,9 @@ pub struct Filter {
     pub wallet: Option<WalletId>,
     pub token: Option<TokenId>,
     pub status: Option<PaymentStatus>,
+    pub kind: Option<PostingKind>,
+    /// Whether all movements of money are listed, or only payments.
+    pub has_all_movements: bool,
     pub time_ms: Range<u64>,
     pub amount: RangeInclusive<u128>,
     /// The author and the external id of a failed payment.
@@ -65,6 +71,24 @@ pub struct Filter {
     pub external_id: Option<String>,
     /// The hold, bundle, request or schedule that made it.
     pub item: Option<Item>,
+}
+
+/// The filter that every payment passes, unless it has failed.
+impl Default for Filter {
+    fn default() -> Self {
+        Self {
+            wallet: None,
+            token: None,
+            status: None,
+            kind: None,
+            has_all_movements: false,
+            time_ms: 0..u64::MAX,
+            amount: 0..=u128::MAX,
+            author: None,
+            external_id: None,
+            item: None,
+        }
+    }
 }
 
 impl Filter {
@@ -80,6 +104,14 @@ impl Filter {
             && self.token.is_none_or(|it| it == token)
             && self.amount.contains(&amount.0)
             && self.time_ms.contains(&time_ms)
+    }
+
+    /// Returns the postings of a transaction that a list examines, with their numbers.
+    pub fn candidates<'a>(&self, transaction: &'a StoredTransaction) -> Vec<(u32, &'a Posting)> {
+        match self.has_all_movements {
+            true => transaction.movements().collect(),
+            false => transaction.payments().collect(),
+        }
     }
 
     /// Returns whether a hold can match. Its refunds and reversals are not known yet.
@@ -306,6 +338,51 @@ impl VersionScan {
     }
 }
 
+/// The transactions that the inverted index lists under one term, newest first.
+pub struct TermScan {
+    term: u64,
+    before: RowLocation,
+    /// The blocks that have not been searched yet.
+    heights: RangeInclusive<u64>,
+    /// The next transactions, last first.
+    ahead: Vec<(u64, u32)>,
+}
+
+impl TermScan {
+    /// Begins a scan of the blocks that the index has.
+    pub fn new(reader: &Reader, term: Term<'_>, Bounds { before, floor }: Bounds) -> Self {
+        let indexed = reader.store.index.indexed_height().unwrap_or(0);
+        let heights = floor.max(1)..=before.height.min(indexed).min(reader.tip().height);
+        Self { term: term.digest(), before, heights, ahead: Vec::new() }
+    }
+
+    fn next(
+        &mut self,
+        history: &mut TransactionReader<'_>,
+    ) -> Result<Option<Candidate>, ScanError> {
+        loop {
+            if let Some((height, position)) = self.ahead.pop() {
+                let at = Location { height, position };
+                if item_at(at) < self.before {
+                    return Ok(Some((item_at(at), history.transaction(at)?)));
+                }
+                continue;
+            }
+            let (from, to) = self.heights.clone().into_inner();
+            if from > to {
+                return Ok(None);
+            }
+            let page = terms::search(&history.reader.store, &[self.term], from, to, true)?;
+            let Some(locations) = page.locations else { return Ok(None) };
+            let first = page.heights.0;
+            (self.heights, self.ahead) = (from..=first - 1, locations);
+            if self.ahead.is_empty() {
+                return Ok(Some((item_at(Location { height: first, position: 0 }), None)));
+            }
+        }
+    }
+}
+
 /// The transactions among which a list's payments are.
 #[expect(missing_docs, reason = "names and types describe the rest")]
 pub enum Source {
@@ -313,6 +390,7 @@ pub enum Source {
     Returns(IndexScan),
     Wallet(WalletScan),
     Versions(VersionScan),
+    Terms(TermScan),
     Blocks(Bounds),
 }
 
@@ -370,6 +448,7 @@ impl Source {
             }
             Self::Wallet(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
             Self::Versions(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
+            Self::Terms(scan) => scan.next(history),
             Self::Blocks(Bounds { before, floor }) => {
                 let (height, end) = match before.position.saturating_add(before.row.min(1)) {
                     0 => (before.height.saturating_sub(1), u32::MAX),
@@ -405,7 +484,9 @@ impl TransactionReader<'_> {
             Some(Record::Schedule(schedule)) => schedule.payer,
             _ => transaction.body.author,
         };
-        if !has_terms(posting)
+        // A fee is a part of its payment, so only a list of fees has it.
+        if filter.kind.map_or(posting.kind == PostingKind::Fee, |it| it != posting.kind)
+            || !has_terms(posting)
             || self.yields_to_other_leg(transaction, number, posting, has_terms)
             || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
             || filter.author.is_some_and(|it| it != author)
@@ -419,7 +500,10 @@ impl TransactionReader<'_> {
                 return Ok(None);
             }
         }
-        let draft = self.payment_draft(transaction, number, posting);
+        let draft = match filter.has_all_movements {
+            true => self.movement_draft(transaction, number, posting),
+            false => self.payment_draft(transaction, number, posting),
+        };
         Ok(draft.filter(|it| filter.status.is_none_or(|status| status == it.view.status)))
     }
 
@@ -446,7 +530,8 @@ impl TransactionReader<'_> {
                     cursor.is_none_or(|cursor| Place { item, posting: *posting } < cursor)
                         && self.may_read_posting(transaction, it)
                 };
-                let payments: Vec<_> = transaction.payments().filter(is_due).collect();
+                let mut payments = filter.candidates(transaction);
+                payments.retain(is_due);
                 examined += payments.len().saturating_sub(1);
                 for (number, posting) in payments.into_iter().rev() {
                     if let Some(draft) =

@@ -17,7 +17,7 @@ use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::record::{RowKey, TokenRecord};
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, PaymentId, PendingId, Record, Table};
+use kanjo_types::{Amount, PaymentId, PendingId, Record, Table, WalletId};
 use std::sync::Arc;
 
 /// A payment without its label and timeline.
@@ -26,6 +26,8 @@ pub struct PaymentDraft {
     pub view: PaymentView,
     pub transaction: Arc<StoredTransaction>,
     pub row: ReturnRow,
+    /// The wallets that the money left and entered. If there is only one, `view` has it twice.
+    pub sides: [Option<WalletId>; 2],
 }
 
 /// A hold whose timeline lacks the refunds and reversals of its captures.
@@ -128,11 +130,22 @@ impl TransactionReader<'_> {
         number: u32,
         posting: &Posting,
     ) -> Option<PaymentDraft> {
+        self.movement_draft(transaction, number, posting).filter(|it| !it.sides.contains(&None))
+    }
+
+    /// Works like [`Self::payment_draft`], also for a posting that has only one wallet.
+    pub fn movement_draft(
+        &self,
+        transaction: &Arc<StoredTransaction>,
+        number: u32,
+        posting: &Posting,
+    ) -> Option<PaymentDraft> {
+        let sides @ [from, to] = [posting.from.party(), posting.to.party()];
+        let (from, to) = (from.or(to)?, to.or(from)?);
         let record = &transaction.entry.record;
         let ledger = self.reader.ledger.read();
         let token = &ledger.tokens().get(&posting.token)?.record;
-        if !transaction.is_genuine(ledger.wallets().get(&posting.from.party()?).map(|it| it.owner))
-        {
+        if !transaction.is_genuine(ledger.wallets().get(&from).map(|it| it.owner)) {
             return None;
         }
         let id = PaymentId { transaction: record.id, posting: number };
@@ -154,8 +167,8 @@ impl TransactionReader<'_> {
             token: token.id,
             symbol: token.symbol.clone(),
             decimals: token.decimals,
-            from: posting.from.party()?,
-            to: posting.to.party()?,
+            from,
+            to,
             payer_token: posting.from.other_token(),
             payee_token: posting.to.other_token(),
             value_date: posting.value_date,
@@ -172,7 +185,7 @@ impl TransactionReader<'_> {
             is_complete: true,
             evidence: None,
         };
-        Some(PaymentDraft { view, transaction: transaction.clone(), row })
+        Some(PaymentDraft { view, transaction: transaction.clone(), row, sides })
     }
 
     pub(crate) fn label(
@@ -186,7 +199,7 @@ impl TransactionReader<'_> {
 
     /// Adds the label and the timeline to a draft whose rows are final.
     pub fn payment_view(&mut self, draft: PaymentDraft) -> Result<PaymentView, HistoryError> {
-        let PaymentDraft { mut view, transaction, row } = draft;
+        let PaymentDraft { mut view, transaction, row, .. } = draft;
         let label = self.label(&transaction, view.id.posting)?;
         let (returned, is_complete) = row.steps(self)?;
         view.is_complete = is_complete && !label.is_unavailable;
