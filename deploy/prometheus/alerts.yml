@@ -1,5 +1,5 @@
-# Alerting rules for nodes, gateways and bridge relayers. Scrape each ledger as one job whose name
-# contains "kanjo".
+# Alerting rules for nodes, gateways, bridge relayers, event relays and Wallets Managers. Scrape each
+# ledger as one job whose name contains "kanjo".
 # `runbook` is a path in the source tree and in a release archive.
 groups:
   - name: kanjo-availability
@@ -222,3 +222,18 @@ groups:
         annotations:
           summary: "The bridge of the relayer {{ $labels.instance }} is halted"
           runbook: docs/operating/alerts.md#kanjobridgehalted
+  - name: kanjo-webhooks
+    rules:
+      - alert: KanjoEventsFailing
+        expr: kanjo_wallets_webhook_failing == 1 or kanjo_events_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot deliver its events"
+          runbook: docs/operating/alerts.md#kanjoeventsfailing
+      - alert: KanjoEventsParked
+        expr: kanjo_wallets_webhook_parked > 0 or kanjo_events_parked > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has parked events that a webhook keeps refusing"
+          runbook: docs/operating/alerts.md#kanjoeventsparked

@@ -418,3 +418,21 @@ tests:
         expr: *firing
         exp_samples:
           - { labels: '{alertname="KanjoBridgeHalted", instance="a"}', value: 1 }
+
+  - name: a manager parks an event, and a relay keeps failing
+    interval: 1m
+    input_series:
+      - *scraped
+      - series: 'kanjo_wallets_webhook_failing{job="kanjo-wallets", instance="m"}'
+        values: 1 1 0x6
+      - series: 'kanjo_wallets_webhook_parked{job="kanjo-wallets", instance="m"}'
+        values: 0 0 1x6
+      - series: 'kanjo_events_failing{job="kanjo-events", instance="r"}'
+        values: 1x8
+    promql_expr_test:
+      - { eval_time: 1m, expr: *firing, exp_samples: [] }
+      - eval_time: 7m
+        expr: *firing
+        exp_samples:
+          - { labels: '{alertname="KanjoEventsFailing", instance="r"}', value: 1 }
+          - { labels: '{alertname="KanjoEventsParked", instance="m"}', value: 1 }

@@ -1,4 +1,5 @@
-//! `kanjo events`: runs the event relay, manages its webhook secrets and shows its cursor.
+//! `kanjo events`: runs the event relay, manages its webhook secrets, shows its cursor and replays
+//! what it has parked.
 
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 use kanjo_api::events::{EventId, EventIdError};
@@ -6,21 +7,28 @@ use kanjo_api::timeline::Timelines;
 use kanjo_broker::{Endpoint, Login, SettingError};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::text::{self, bold, dim};
+use kanjo_cli_kit::output::text::{self, Align, Table, bold, dim};
 use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::init_logging;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::ClientError;
 use kanjo_events::secrets::Secrets;
-use kanjo_events::{AmqpOptions, BrokerOptions, Config, Cursor, Destination};
-use kanjo_events::{Relay, RelayError, Selection, TypePattern};
+use kanjo_events::{
+    AmqpOptions, BACKOFF_MAX_DEFAULT_S, BrokerOptions, Config, Cursor, Destination, Monitor,
+    ParkedEvent, ParkedEvents, Relay, RelayError, Selection, TIMEOUT_DEFAULT_S, TypePattern,
+    WebhookOptions,
+};
 use kanjo_runtime::settings::ConfigArg;
 use serde_json::json;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+
+/// Number of parked events that `kanjo events status` shows.
+const PARKED_SHOWN: usize = 100;
 
 /// Options of `kanjo events`.
 #[derive(Debug, Args)]
@@ -32,8 +40,10 @@ use std::time::Duration;
     kanjo events --amqp amqps://mq.example --login-file mq.login --queue books --cursor-file mq.json\n  \
     kanjo events --mqtt mqtt://127.0.0.1 --type 'schedule.*,payment.declined' --cursor-file due.json\n  \
     kanjo events --mqtt mqtt://127.0.0.1 --per-wallet --discard-unroutable --cursor-file mqtt.json\n\n\
-    Events are delivered at least once and in order. A failed delivery is retried for ever, and\n\
-    holds up later ones. Run one relay, with its own cursor file, for each destination.")]
+    Events are delivered at least once. A webhook gets them concurrently and in order per wallet,\n\
+    and one that it keeps refusing is parked. A broker gets them in one sequence. Run one relay,\n\
+    with its own cursor file, for each destination.\n\n\
+    These are the node's events. For those of a Wallets Manager: kanjo wallets-manager webhook")]
 pub struct EventsArgs {
     #[command(subcommand)]
     command: Option<EventsCommand>,
@@ -53,10 +63,10 @@ pub struct EventsArgs {
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     types: Vec<TypePattern>,
     /// Timeout for one attempt to deliver, in seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = value_parser!(u64).range(1..=600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = TIMEOUT_DEFAULT_S, value_parser = value_parser!(u64).range(1..=600))]
     timeout: u64,
     /// Longest wait between attempts, in seconds, unless Retry-After asks for more.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u64).range(1..=3_600))]
+    #[arg(long, value_name = "SECONDS", default_value_t = BACKOFF_MAX_DEFAULT_S, value_parser = value_parser!(u64).range(1..=3_600))]
     backoff_max: u64,
     /// Serve /metrics and /health/ready at this address, without authentication.
     #[arg(long, value_name = "ADDR", value_parser = parse_listen)]
@@ -103,9 +113,25 @@ struct DestinationArgs {
     /// Brokers: skip a message that has no queue or subscriber, instead of waiting for one.
     #[arg(long, conflicts_with = "webhook")]
     discard_unroutable: bool,
-    /// Brokers: unacknowledged messages. More are faster, but can overtake one that is rejected.
-    #[arg(long, value_name = "COUNT", default_value = "1", conflicts_with = "webhook")]
-    in_flight: NonZeroU16,
+    #[command(flatten)]
+    delivery: DeliveryArgs,
+}
+
+/// The options of a destination that the webhooks of a Wallets Manager have too.
+#[derive(Debug, Args)]
+pub(crate) struct DeliveryArgs {
+    /// Unacknowledged messages [default: 64 for a webhook, 1 for a broker]. More are faster, but at
+    /// a broker they can overtake one that is rejected.
+    #[arg(long, value_name = "COUNT")]
+    in_flight: Option<NonZeroU16>,
+    /// Webhook: send an event without waiting for the earlier ones of its wallets. A wallet that
+    /// gets many payments otherwise gets one event at a time.
+    #[arg(long)]
+    unordered: bool,
+    /// Webhook: park an event that has been failing for this long, so that later ones can follow
+    /// [default: 60].
+    #[arg(long, value_name = "SECONDS")]
+    park_after: Option<u32>,
     /// Certificate authority of the destination (PEM), instead of the system's.
     #[arg(long, value_name = "FILE")]
     destination_ca: Option<PathBuf>,
@@ -137,25 +163,38 @@ enum EventsCommand {
         #[arg(long)]
         retire: bool,
     },
-    /// Show how far a relay has got.
+    /// Show how far a relay has got, and the events that it has parked.
     #[command(after_help = "Example:\n  kanjo events status --cursor-file hook.json")]
     Status {
         /// The relay's cursor file.
         #[arg(long, value_name = "FILE")]
         cursor_file: PathBuf,
     },
+    /// Have the relay send its parked events once more.
+    #[command(after_help = "Examples:\n  kanjo events replay --cursor-file hook.json\n  \
+        kanjo events replay 12-0-0 --cursor-file hook.json --discard")]
+    Replay {
+        /// The event; by default all that are parked.
+        event: Option<EventId>,
+        /// The relay's cursor file.
+        #[arg(long, value_name = "FILE")]
+        cursor_file: PathBuf,
+        /// Remove the event instead. The receiver will never get it.
+        #[arg(long, requires = "event")]
+        discard: bool,
+    },
 }
 
 /// The start of a new cursor; `None` is the newest block.
 #[derive(Debug, Clone, Copy)]
-struct Start(Option<EventId>);
+pub(crate) struct Start(pub Option<EventId>);
 
-fn parse_start(text: &str) -> Result<Start, EventIdError> {
+pub(crate) fn parse_start(text: &str) -> Result<Start, EventIdError> {
     Ok(Start((text != "now").then(|| text.parse()).transpose()?))
 }
 
 /// Converts an error of the events relay to the error of a command.
-fn relay_error(error: RelayError) -> CliError {
+pub(crate) fn relay_error(error: RelayError) -> CliError {
     match error {
         RelayError::Node(error) => match error.resume_after() {
             Some(after) => CliError::from(error).hint(format!(
@@ -182,19 +221,41 @@ pub fn events(ctx: &Context, args: &EventsArgs) -> CliResult {
             secret(ctx, secret_file, *rotate, *retire)
         }
         (Some(EventsCommand::Status { cursor_file }), _) => status(ctx, cursor_file),
-        (None, Some(cursor_file)) => run(ctx, args.config(ctx, cursor_file)?, args.stop_with_stdin),
+        (Some(EventsCommand::Replay { event, cursor_file, discard }), _) => {
+            replay(ctx, cursor_file, *event, *discard)
+        }
+        (None, Some(cursor_file)) => run(ctx, args, args.config(ctx, cursor_file)?),
         (None, None) => Err(CliError::usage("--cursor-file is required")),
+    }
+}
+
+impl DeliveryArgs {
+    pub(crate) fn endpoint(&self, url: &str) -> Endpoint {
+        Endpoint {
+            url: url.to_owned(),
+            ca: self.destination_ca.clone(),
+            certificate: self.destination_cert.clone().zip(self.destination_key.clone()),
+            allow_plaintext: self.allow_plaintext,
+        }
+    }
+
+    pub(crate) fn webhook_options(&self) -> WebhookOptions {
+        let default = WebhookOptions::default();
+        WebhookOptions {
+            in_flight: self.in_flight.unwrap_or(default.in_flight),
+            ordered: !self.unordered,
+            park_after_s: self.park_after.unwrap_or(default.park_after_s),
+        }
     }
 }
 
 impl DestinationArgs {
     fn destination(&self) -> CliResult<Destination> {
-        let endpoint = |url: &String| Endpoint {
-            url: url.clone(),
-            ca: self.destination_ca.clone(),
-            certificate: self.destination_cert.clone().zip(self.destination_key.clone()),
-            allow_plaintext: self.allow_plaintext,
-        };
+        let delivery = &self.delivery;
+        if self.webhook.is_none() && (delivery.unordered || delivery.park_after.is_some()) {
+            return Err(CliError::usage("--unordered and --park-after apply only to a webhook"));
+        }
+        let endpoint = |url: &String| delivery.endpoint(url);
         let broker = BrokerOptions {
             login: self
                 .login_file
@@ -203,7 +264,7 @@ impl DestinationArgs {
                 .transpose()
                 .map_err(|error| relay_error(error.into()))?,
             discard_unroutable: self.discard_unroutable,
-            in_flight: self.in_flight,
+            in_flight: delivery.in_flight.unwrap_or(NonZeroU16::MIN),
         };
         let names = AmqpOptions { exchange: self.exchange.clone(), queue: self.queue.clone() };
         Ok(match (self.webhook.as_ref().zip(self.secret_file.as_ref()), &self.amqp, &self.mqtt) {
@@ -215,7 +276,8 @@ impl DestinationArgs {
                 return Err(CliError::file(file, "not found").hint(create));
             }
             (Some((url, file)), ..) => {
-                Destination::webhook(&endpoint(url), file.clone()).map_err(relay_error)?
+                Destination::webhook(&endpoint(url), file.clone(), delivery.webhook_options())
+                    .map_err(relay_error)?
             }
             (_, Some(url), _) => {
                 Destination::amqp(&endpoint(url), broker, names).map_err(relay_error)?
@@ -241,24 +303,28 @@ impl EventsArgs {
         };
         Ok(Config {
             client: ctx.client()?,
-            selection,
-            destination,
+            translator: Arc::new(selection),
+            destination: Arc::new(destination),
             cursor_file: cursor_file.to_owned(),
             after: self.after.0,
             timeout: Duration::from_secs(self.timeout),
             backoff_max: Duration::from_secs(self.backoff_max),
-            metrics: self.metrics,
+            monitor: Monitor::default(),
         })
     }
 }
 
-fn run(ctx: &Context, config: Config, stop_with_stdin: bool) -> CliResult {
+fn run(ctx: &Context, args: &EventsArgs, config: Config) -> CliResult {
     init_logging(ctx);
-    let origin = config.destination.origin().to_owned();
+    let (origin, monitor) = (config.destination.origin().to_owned(), config.monitor.clone());
     let relay = Relay::open(config).map_err(relay_error)?;
-    let shutdown = ShutdownSignal::listen(stop_with_stdin)?;
+    let serve = |address| kanjo_http::monitor::start(TcpListener::bind(address)?, monitor);
+    let server = args.metrics.map(serve).transpose();
+    let server =
+        server.map_err(|it| CliError::new("start", format!("cannot serve metrics: {it}")))?;
+    let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let after = relay.cursor().after;
-    let metrics = relay.metrics_address().map(|address| format!("http://{address}/metrics"));
+    let metrics = server.as_ref().map(|it| format!("http://{}/metrics", it.address()));
     if ctx.json {
         text::line(
             &json!({ "destination": origin, "after": after, "metrics": metrics }).to_string(),
@@ -301,16 +367,17 @@ fn secret(ctx: &Context, path: &Path, rotate: bool, retire: bool) -> CliResult {
     ctx.output(&json, || say!("{}", secrets.newest()))
 }
 
+fn read_cursor(path: &Path) -> CliResult<Cursor> {
+    Cursor::read(path).map_err(relay_error)?.ok_or_else(|| CliError::file(path, "not found"))
+}
+
 fn status(ctx: &Context, path: &Path) -> CliResult {
-    let cursor = Cursor::read(path)
-        .map_err(relay_error)?
-        .ok_or_else(|| CliError::file(path, "not found"))?;
+    let cursor = read_cursor(path)?;
     let status = ctx.client()?.status()?;
     cursor.check_chain(status.chain).map_err(relay_error)?;
-    let after = cursor.after;
-    let height = status.height;
+    let (after, sent, height) = (cursor.after, cursor.newest_sent(), status.height);
     let timelines = Timelines(status.restores.into_iter().collect());
-    if let Some(common) = timelines.common_height(after.timeline).filter(|it| *it < after.height) {
+    if let Some(common) = timelines.common_height(sent.timeline).filter(|it| *it < sent.height) {
         let body = timelines.problem(common);
         return Err(relay_error(RelayError::Node(ClientError::Refused {
             status: body.status,
@@ -318,6 +385,44 @@ fn status(ctx: &Context, path: &Path) -> CliResult {
         })));
     }
     let behind = (height + u64::from(!after.is_end_of_block())).saturating_sub(after.height);
-    let json = json!({ "after": after, "height": height, "blocks_behind": behind });
-    ctx.output(&json, || say!("Delivered up to {after}. Blocks behind: {behind} of {height}."))
+    let store = ParkedEvents::of(path);
+    let ids = store.ids().map_err(relay_error)?;
+    let oldest = ids.iter().take(PARKED_SHOWN).filter_map(|id| store.get(*id).transpose());
+    let oldest = oldest.collect::<Result<Vec<_>, _>>().map_err(relay_error)?;
+    let json = json!({
+        "after": after, "height": height, "blocks_behind": behind,
+        "parked": ids.len(), "oldest_parked": oldest,
+    });
+    ctx.output(&json, || {
+        say!("Delivered up to {after}. Blocks behind: {behind} of {height}.");
+        if oldest.is_empty() {
+            return;
+        }
+        say!("Parked events: {}. To send them again:", bold(&ids.len().to_string()));
+        say!("  kanjo events replay --cursor-file {}", path.display());
+        let mut table =
+            Table::new(&["event", "type", "attempts", "failure"].map(|it| (it, Align::Left)));
+        for ParkedEvent { event, kind, attempts, failure, .. } in &oldest {
+            table.row([event.to_string(), kind.clone(), attempts.to_string(), failure.clone()]);
+        }
+        table.print();
+    })
+}
+
+fn replay(ctx: &Context, path: &Path, event: Option<EventId>, discard: bool) -> CliResult {
+    read_cursor(path)?;
+    let store = ParkedEvents::of(path);
+    let count = match event.filter(|_| discard) {
+        Some(event) => store.remove(event).map(usize::from),
+        None => store.replay(event),
+    };
+    let count = count.map_err(relay_error)?;
+    if let Some(event) = event.filter(|_| count == 0) {
+        return Err(CliError::new("unknown_event", format!("the event {event} is not parked"))
+            .hint(format!("list them: kanjo events status --cursor-file {}", path.display())));
+    }
+    ctx.output(&json!({ "events": count, "discarded": discard }), || match discard {
+        true => say!("Discarded the event."),
+        false => say!("Events that the relay will send again: {count}. Any that fail stay parked."),
+    })
 }

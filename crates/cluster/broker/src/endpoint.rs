@@ -13,7 +13,8 @@ use zeroize::Zeroizing;
 const LOGIN_BYTES_MAX: usize = 16 << 10;
 
 /// Where a broker or webhook is, and how the connection is secured.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Endpoint {
     /// The URL, without credentials.
     pub url: String,

@@ -11,22 +11,42 @@ use kanjo_api::events::EventId;
 use kanjo_auth::files::write_private;
 use kanjo_types::ChainId;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The content of a cursor file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cursor {
     /// The ledger.
     pub chain: ChainId,
     /// Delivery continues after this id.
     pub after: EventId,
+    /// The later events that have been sent, while earlier ones were waiting for a retry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ahead: Option<Ahead>,
+}
+
+/// The part of a [`Cursor`] that keeps a restart from repeating the events which overtook others.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ahead {
+    /// The newest event that has been sent.
+    pub up_to: EventId,
+    /// The events up to there that are not acknowledged.
+    pub except: BTreeSet<EventId>,
 }
 
 impl Cursor {
+    /// Returns the newest event that the destination may have received.
+    #[must_use]
+    pub fn newest_sent(&self) -> EventId {
+        self.ahead.as_ref().map_or(self.after, |ahead| ahead.up_to)
+    }
+
     /// Reads a cursor file, also while a relay uses it. Returns `None` if it does not exist.
     ///
     /// # Errors
@@ -44,7 +64,7 @@ impl Cursor {
     ///
     /// # Errors
     /// Returns [`RelayError::WrongChain`].
-    pub fn check_chain(self, node: ChainId) -> Result<(), RelayError> {
+    pub fn check_chain(&self, node: ChainId) -> Result<(), RelayError> {
         match self.chain == node {
             true => Ok(()),
             false => Err(RelayError::WrongChain { cursor: self.chain, node }),
@@ -71,8 +91,8 @@ impl CursorFile {
         }
     }
 
-    pub(crate) fn write(&self, cursor: Cursor) -> Result<(), RelayError> {
-        let json = serde_json::to_string(&cursor);
+    pub(crate) fn write(&self, cursor: &Cursor) -> Result<(), RelayError> {
+        let json = serde_json::to_string(cursor);
         let json = json.map_err(|error| RelayError::file(&self.path, error))?;
         Ok(write_private(&self.path, format!("{json}\n").as_bytes())?)
     }

@@ -69,15 +69,18 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], RelayError> {
 
 /// A failed attempt to fetch or deliver.
 #[derive(Debug)]
-pub(crate) struct Failure {
-    pub reason: String,
+pub struct Failure {
+    pub(crate) reason: String,
     /// The wait that the other side asked for.
-    pub retry_after: Option<Duration>,
+    pub(crate) retry_after: Option<Duration>,
+    /// Whether the receiver was up, and has refused this message.
+    pub(crate) is_rejection: bool,
 }
 
 impl Failure {
-    pub(crate) fn new(reason: impl Display) -> Self {
-        Self { reason: reason.to_string(), retry_after: None }
+    /// Creates a failure that says nothing about the message.
+    pub fn new(reason: impl Display) -> Self {
+        Self { reason: reason.to_string(), retry_after: None, is_rejection: false }
     }
 }
 

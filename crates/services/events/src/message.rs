@@ -1,8 +1,12 @@
 //! Filtering and topics: which messages an event becomes.
 
+use crate::Failure;
 use bytes::Bytes;
 use kanjo_api::events::{Event, EventId, EventType, Notification};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::{TokenId, WalletId};
+use serde::Serialize;
+use std::collections::BTreeSet;
 use std::str::FromStr;
 
 /// An event type, or one with `*` in place of its object or of what has happened.
@@ -10,14 +14,27 @@ use std::str::FromStr;
 pub struct TypePattern(String, String);
 
 /// A [`TypePattern`] matches no event type.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "expected a pattern such as 'hold.*' or '*.declined', or one of: {}",
-    EventType::names().join(", ")
-)]
-pub struct TypePatternError;
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("expected a pattern such as 'hold.*' or '*.declined', or one of: {}", .0.join(", "))]
+pub struct TypePatternError(Vec<String>);
 
 impl TypePattern {
+    /// Parses a pattern for the types with these `names`.
+    ///
+    /// # Errors
+    /// Fails unless it matches one of them.
+    pub fn parse(text: &str, names: Vec<String>) -> Result<Self, TypePatternError> {
+        let pattern = text.split_once('.').map(|(object, verb)| Self(object.into(), verb.into()));
+        let known = pattern.filter(|pattern| names.iter().any(|name| pattern.matches(name)));
+        known.ok_or(TypePatternError(names))
+    }
+
+    /// Returns whether `patterns` select the type with this name. An empty list selects all.
+    #[must_use]
+    pub fn any_matches(patterns: &[Self], name: &str) -> bool {
+        patterns.is_empty() || patterns.iter().any(|it| it.matches(name))
+    }
+
     fn matches(&self, name: &str) -> bool {
         let fits = |pattern: &str, word: &str| pattern == "*" || pattern == word;
         name.split_once('.')
@@ -25,15 +42,27 @@ impl TypePattern {
     }
 }
 
+/// Parses a pattern for the types of a node's events.
 impl FromStr for TypePattern {
     type Err = TypePatternError;
 
     fn from_str(text: &str) -> Result<Self, TypePatternError> {
-        let (object, verb) = text.split_once('.').ok_or(TypePatternError)?;
-        let pattern = Self(object.to_owned(), verb.to_owned());
-        let is_known = EventType::names().iter().any(|name| pattern.matches(name));
-        is_known.then_some(pattern).ok_or(TypePatternError)
+        Self::parse(text, EventType::names())
     }
+}
+
+/// Turns the events of a node into the messages for a destination.
+pub trait Translator: Send + Sync {
+    /// Returns the wallet whose events the node should select, if any.
+    fn wallet(&self) -> Option<WalletId> {
+        None
+    }
+
+    /// Returns the messages for `events`, in their order. It may block.
+    ///
+    /// # Errors
+    /// After a failure, the relay fetches the same events again.
+    fn translate(&self, events: Vec<Event>) -> Result<Vec<Message>, Failure>;
 }
 
 /// The events that a relay delivers, and their topics.
@@ -52,25 +81,52 @@ pub struct Selection {
 
 /// A message for a destination.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub event: EventId,
-    pub kind: EventType,
+pub struct Message {
+    pub(crate) event: EventId,
+    /// The name of the event's type.
+    pub(crate) kind: String,
     /// The wallet, if an event becomes one message per wallet.
-    pub wallet: Option<WalletId>,
-    /// A [`Notification`] in JSON.
-    pub body: Bytes,
+    pub(crate) wallet: Option<WalletId>,
+    /// The ids of the wallets and users whose earlier messages it must follow.
+    pub(crate) ordering_keys: BTreeSet<[u8; 16]>,
+    /// The notification in JSON.
+    pub(crate) body: Bytes,
+}
+
+/// Returns a time in milliseconds since 1970-01-01 UTC in the form of RFC 3339.
+#[must_use]
+pub fn timestamp(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    format!("{:.3}", time.unwrap_or(jiff::Timestamp::MAX))
 }
 
 impl Message {
-    fn new(event: Event, wallet: Option<WalletId>) -> Self {
-        let time = i64::try_from(event.time_ms).ok();
-        let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-        let timestamp = format!("{:.3}", time.unwrap_or(jiff::Timestamp::MAX));
-        let (id, kind) = (event.id, event.kind);
-        match serde_json::to_vec(&Notification { kind, timestamp, data: event }) {
-            Ok(body) => Self { event: id, kind, wallet, body: body.into() },
-            Err(error) => unreachable!("an event that was read from JSON has a JSON form: {error}"),
-        }
+    /// Creates the only message for an event of the type `kind`. A webhook gets it after the
+    /// earlier messages with which it has one of the `ordering_keys` in common.
+    ///
+    /// # Panics
+    /// Panics if `body` has no JSON form.
+    pub fn new(
+        event: EventId,
+        kind: String,
+        ordering_keys: BTreeSet<[u8; 16]>,
+        body: &impl Serialize,
+    ) -> Self {
+        let body = guaranteed(serde_json::to_vec(body).ok(), "a notification has a JSON form");
+        Self { event, kind, wallet: None, ordering_keys, body: body.into() }
+    }
+
+    fn of(event: Event, wallet: Option<WalletId>) -> Self {
+        // Otherwise the wallet that receives the fees would put all payments in one sequence.
+        let fee = event.movement.as_ref().filter(|_| event.kind == EventType::FeeCharged);
+        let fee_receiver = fee.and_then(|it| it.to).filter(|_| event.wallets.len() > 1);
+        let wallets = event.wallets.iter().filter(|it| Some(**it) != fee_receiver);
+        let user = event.user.or(event.wallet.as_ref().map(|it| it.owner));
+        let keys = wallets.map(|it| it.0).chain(user.map(|it| it.0)).collect();
+        let (id, kind, timestamp) = (event.id, event.kind, timestamp(event.time_ms));
+        let notification = Notification { kind, timestamp, data: event };
+        Self { wallet, ..Self::new(id, kind.to_string(), keys, &notification) }
     }
 
     /// Returns the id by which a receiver recognises a repeated message.
@@ -85,7 +141,7 @@ impl Message {
     pub(crate) fn topic(&self, separator: char) -> String {
         match self.wallet {
             Some(wallet) => format!("wallet{separator}{wallet}"),
-            None => self.kind.to_string().replace('.', &separator.to_string()),
+            None => self.kind.replace('.', &separator.to_string()),
         }
     }
 }
@@ -104,9 +160,19 @@ fn for_wallet(mut event: Event, wallet: WalletId) -> Event {
     Event { wallets: vec![wallet], ..event }
 }
 
+impl Translator for Selection {
+    fn wallet(&self) -> Option<WalletId> {
+        self.wallet
+    }
+
+    fn translate(&self, events: Vec<Event>) -> Result<Vec<Message>, Failure> {
+        Ok(events.into_iter().flat_map(|event| self.messages(event)).collect())
+    }
+}
+
 impl Selection {
     /// Returns the messages for an event. The node has already applied the wallet filter.
-    pub(crate) fn messages(&self, mut event: Event) -> Vec<Message> {
+    fn messages(&self, mut event: Event) -> Vec<Message> {
         let between_banks = event.between_banks();
         if let (Some((payee, payer_token)), Some(token)) = (between_banks, self.token) {
             // Each bank gets the event in its own token, for its own customer.
@@ -117,15 +183,14 @@ impl Selection {
                 event.wallets.retain(|it| (*it == payee) != (token == payer_token));
             }
         }
-        let name = event.kind.to_string();
-        let has_type = self.types.is_empty() || self.types.iter().any(|it| it.matches(&name));
+        let has_type = TypePattern::any_matches(&self.types, &event.kind.to_string());
         if !has_type || self.token.is_some_and(|token| event.token() != Some(token)) {
             return Vec::new();
         }
         if !self.per_wallet {
-            return vec![Message::new(event, None)];
+            return vec![Message::of(event, None)];
         }
-        let message = |it: &WalletId| Message::new(for_wallet(event.clone(), *it), Some(*it));
+        let message = |it: &WalletId| Message::of(for_wallet(event.clone(), *it), Some(*it));
         event.wallets.iter().map(message).collect()
     }
 }
@@ -191,7 +256,7 @@ mod tests {
     #[test]
     fn a_pattern_that_can_match_nothing_is_refused() {
         for text in ["", "*", "hold", "holds.*", "*.decline", "hold.bounced", "hold.*.*"] {
-            assert_eq!(text.parse::<TypePattern>(), Err(TypePatternError), "{text}");
+            assert!(text.parse::<TypePattern>().is_err(), "{text}");
         }
     }
 }

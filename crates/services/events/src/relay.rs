@@ -2,33 +2,41 @@
 
 use crate::cursor::{Cursor, CursorFile};
 use crate::error::{Failure, random};
-use crate::metrics::Metrics;
-use crate::outbox::Outbox;
-use crate::{Destination, RelayError, Selection};
+use crate::monitor::{AttemptRecord, Monitor};
+use crate::outbox::{Attempt, Outbox, Verdict, backoff};
+use crate::parked::{PARKED_MAX, ParkedEvent, ParkedEvents};
+use crate::{Destination, Message, RelayError, Translator};
+use backon::ExponentialBackoff;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kanjo_api::events::{EventId, EventPage};
 use kanjo_api::{PAGE_MAX, Status};
-use kanjo_client::{Client, ClientError, EventQuery};
-use kanjo_http::monitor;
-use kanjo_http::server::HttpService;
-use std::net::{SocketAddr, TcpListener};
+use kanjo_client::{Client, ClientError, EventQuery, now_ms};
 use std::path::PathBuf;
 use std::pin::pin;
-use std::time::{Duration, Instant};
-use tokio::time::{sleep, timeout};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
-/// Interval at which a busy relay saves its cursor. A crash repeats the messages since then.
+/// The default of [`Config::timeout`], in seconds.
+pub const TIMEOUT_DEFAULT_S: u64 = 15;
+/// The default of [`Config::backoff_max`], in seconds.
+pub const BACKOFF_MAX_DEFAULT_S: u64 = 10;
+/// Interval at which a relay saves its cursor. A crash repeats the messages since then.
 const SAVE_INTERVAL: Duration = Duration::from_millis(250);
-/// Time that a delivery in progress gets at shutdown, so that a restart need not repeat it.
+/// Interval at which it looks for requests to replay, and the number that it takes at once.
+const REPLAY_INTERVAL: Duration = Duration::from_secs(1);
+const REPLAYS_MAX: usize = 256;
+/// Time that deliveries in progress get at shutdown, so that a restart need not repeat them.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(3);
 
 /// The settings of a relay.
 pub struct Config {
     /// The client of the ledger. The relay delivers what its credential may read.
     pub client: Client,
-    /// The events to deliver.
-    pub selection: Selection,
+    /// The events to deliver, and their form.
+    pub translator: Arc<dyn Translator>,
     /// Where to deliver them.
-    pub destination: Destination,
+    pub destination: Arc<Destination>,
     /// The cursor file.
     pub cursor_file: PathBuf,
     /// The start of a cursor that does not exist yet; `None` is the newest block.
@@ -37,8 +45,8 @@ pub struct Config {
     pub timeout: Duration,
     /// The longest wait between attempts, unless the destination asks for more.
     pub backoff_max: Duration,
-    /// The address for metrics and health checks.
-    pub metrics: Option<SocketAddr>,
+    /// Where the relay reports.
+    pub monitor: Monitor,
 }
 
 /// A relay that holds its cursor.
@@ -46,11 +54,36 @@ pub struct Relay {
     config: Config,
     file: CursorFile,
     saved: Cursor,
-    saved_at: Instant,
+    parked: ParkedEvents,
     outbox: Outbox,
-    metrics: Metrics,
-    server: Option<HttpService>,
+    started: Instant,
+    seed: u64,
+    /// The backoff of fetches and the wait before the next, if the latest has failed.
+    fetch_backoff: Option<(ExponentialBackoff, Duration)>,
+    /// Whether it has read a page. Until then, the problem that ended its predecessor may remain.
+    has_fetched: bool,
 }
+
+/// Why no page was read.
+enum FetchError {
+    /// The cursor, the filter or the credential is wrong, or the blocks are gone.
+    Refused(ClientError),
+    Temporary(Failure),
+}
+
+impl From<ClientError> for FetchError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Refused { status: 400..=404 | 409 | 410, .. } => Self::Refused(error),
+            error => Self::Temporary(error.into()),
+        }
+    }
+}
+
+/// A page without its events, and the messages that these have become.
+type Fetched = Result<(EventPage, Vec<Message>), FetchError>;
+/// An attempt that has ended, with the number of its messages that were discarded.
+type Delivered = (Attempt, Result<u64, Failure>);
 
 impl Config {
     /// Returns a new cursor, after the node has confirmed that it can serve the events.
@@ -59,8 +92,8 @@ impl Config {
             |status: Status| EventId::end_of_block(status.height).in_timeline(status.timeline);
         let newest = || self.client.status().map(end);
         let after = self.after.map_or_else(newest, Ok)?;
-        let query = EventQuery { after, wallet: self.selection.wallet, limit: 1, wait: false };
-        Ok(Cursor { chain: self.client.events(&query)?.chain, after })
+        let query = EventQuery { after, wallet: self.translator.wallet(), limit: 1, wait: false };
+        Ok(Cursor { chain: self.client.events(&query)?.chain, after, ahead: None })
     }
 }
 
@@ -68,133 +101,216 @@ impl Relay {
     /// Locks the cursor file, and creates it if necessary. Only then must the node be reachable.
     ///
     /// # Errors
-    /// Returns [`RelayError`] if the cursor or the metrics address cannot be used.
+    /// Returns [`RelayError`] if the cursor cannot be used.
     pub fn open(config: Config) -> Result<Self, RelayError> {
-        let listener = config.metrics.map(TcpListener::bind).transpose();
-        let listener = listener
-            .map_err(|source| RelayError::System { action: "listen for metrics", source })?;
         let file = CursorFile::lock(&config.cursor_file)?;
         let saved = Cursor::read(&config.cursor_file)?.map_or_else(|| config.new_cursor(), Ok)?;
         if let Ok(status) = config.client.status() {
             saved.check_chain(status.chain)?;
         }
         // A cursor that cannot be written must fail before anything is delivered.
-        file.write(saved)?;
-        let (window, seed) = (config.destination.in_flight(), u64::from_le_bytes(random()?));
-        let outbox = Outbox::new(saved.after, window, config.backoff_max, seed);
-        let metrics = Metrics::default();
-        metrics.cursor_height.set(saved.after.height);
-        let server = listener.map(|listener| monitor::start(listener, metrics.clone())).transpose();
-        let server =
-            server.map_err(|source| RelayError::System { action: "serve metrics", source })?;
-        Ok(Self { config, file, saved, saved_at: Instant::now(), outbox, metrics, server })
+        file.write(&saved)?;
+        config.monitor.update(|it| it.cursor_height = saved.after.height);
+        let (discipline, seed) = (config.destination.discipline(), u64::from_le_bytes(random()?));
+        let start = (saved.after, saved.ahead.clone());
+        Ok(Self {
+            outbox: Outbox::new(start, discipline, config.backoff_max, seed),
+            parked: ParkedEvents::of(&config.cursor_file),
+            has_fetched: false,
+            started: Instant::now(),
+            fetch_backoff: None,
+            config,
+            file,
+            saved,
+            seed,
+        })
     }
 
     /// Returns the saved cursor.
     #[must_use]
-    pub fn cursor(&self) -> Cursor {
-        self.saved
-    }
-
-    /// Returns the address of the metrics.
-    #[must_use]
-    pub fn metrics_address(&self) -> Option<SocketAddr> {
-        self.server.as_ref().map(HttpService::address)
+    pub fn cursor(&self) -> &Cursor {
+        &self.saved
     }
 
     /// Delivers events until `stop` completes. Returns the final cursor.
     ///
     /// # Errors
-    /// Returns [`RelayError`] if the node refuses the events or the cursor cannot be saved. Every
-    /// other failure is retried for ever.
+    /// Returns [`RelayError`] if the node refuses the events or a file cannot be written. Every
+    /// other failure is retried.
     pub async fn run(mut self, stop: impl Future<Output = ()>) -> Result<Cursor, RelayError> {
-        let (mut stop, mut wait) = (pin!(stop), None);
+        let mut stop = pin!(stop);
+        let (mut deliveries, mut fetches) = (FuturesUnordered::new(), FuturesUnordered::new());
+        let [mut saves, mut replays] = [SAVE_INTERVAL, REPLAY_INTERVAL].map(|period| {
+            let mut ticks = interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        });
         loop {
-            let is_delivery = wait.is_none() && !self.outbox.is_empty();
-            let mut step = pin!(self.step(wait));
-            tokio::select! {
-                next = &mut step => wait = next?,
-                () = &mut stop => {
-                    if is_delivery && let Ok(last) = timeout(SHUTDOWN_GRACE, step).await {
-                        last?;
-                    }
-                    break;
-                }
+            while let Some(attempt) = self.outbox.next(self.started.elapsed()) {
+                deliveries.push(self.deliver(attempt));
             }
+            if let Some(after) = self.outbox.wanted().filter(|_| fetches.is_empty()) {
+                fetches.push(self.fetch(after));
+            }
+            let due = self.outbox.next_due();
+            tokio::select! {
+                Some(delivered) = deliveries.next() => self.on_delivered(delivered)?,
+                Some(fetched) = fetches.next() => self.on_fetched(fetched)?,
+                () = sleep_until(self.started + due.unwrap_or_default()), if due.is_some() => {}
+                _ = saves.tick() => self.save()?,
+                _ = replays.tick() => self.take_replays()?,
+                () = &mut stop => break,
+            }
+            self.report();
         }
+        let deadline = Instant::now() + SHUTDOWN_GRACE;
+        while let Ok(Some(delivered)) = timeout(deadline - Instant::now(), deliveries.next()).await
+        {
+            self.on_delivered(delivered)?;
+        }
+        drop(deliveries);
         self.save()?;
         self.config.destination.close().await;
         Ok(self.saved)
     }
 
-    /// Waits, fetches or delivers. Returns the time to wait next.
-    async fn step(&mut self, wait: Option<Duration>) -> Result<Option<Duration>, RelayError> {
-        if let Some(wait) = wait {
-            sleep(wait).await;
-            return Ok(None);
-        }
-        let is_delivery = !self.outbox.is_empty();
-        let attempt = if is_delivery { self.deliver().await } else { self.fetch().await? };
-        let is_pausing = attempt.is_err() || is_delivery && self.outbox.is_empty();
-        if is_pausing || self.saved_at.elapsed() >= SAVE_INTERVAL {
-            self.save()?;
-        }
-        let was_failing = self.metrics.failing.set(u64::from(attempt.is_err())) > 0;
-        let Err(Failure { reason, retry_after }) = attempt else {
-            if was_failing {
+    fn report(&self) {
+        let is_failing =
+            self.outbox.is_retrying() || self.fetch_backoff.is_some() || !self.has_fetched;
+        self.config.monitor.update(|it| {
+            it.pending = self.outbox.len() as u64;
+            if it.problem.take_if(|_| !is_failing).is_some() {
                 tracing::info!("recovered");
             }
-            return Ok(None);
-        };
-        let (wait, after) = (self.outbox.fail(retry_after), self.saved.after);
-        let (failures, action) = match is_delivery {
-            true => (&self.metrics.delivery_failures, "deliver"),
-            false => (&self.metrics.fetch_failures, "fetch"),
-        };
-        failures.inc();
-        tracing::warn!(%after, retry_in_ms = wait.as_millis(), "cannot {action} events: {reason}");
-        Ok(Some(wait))
+        });
     }
 
-    async fn deliver(&mut self) -> Result<(), Failure> {
-        let messages = self.outbox.window();
-        let discarded = self.config.destination.send(&messages, self.config.timeout).await?;
-        self.outbox.acknowledge(messages.len());
-        self.metrics.delivered.inc_by(messages.len() as u64 - discarded);
-        self.metrics.discarded.inc_by(discarded);
+    fn deliver(&self, attempt: Attempt) -> impl Future<Output = Delivered> + use<> {
+        let (destination, limit) = (self.config.destination.clone(), self.config.timeout);
+        async move {
+            let sent = destination.send(&attempt.messages, limit).await;
+            (attempt, sent)
+        }
+    }
+
+    fn on_delivered(&mut self, (attempt, sent): Delivered) -> Result<(), RelayError> {
+        let (monitor, Some(first)) = (&self.config.monitor, attempt.messages.first()) else {
+            return Ok(());
+        };
+        let (event, kind, time_ms) = (first.event, first.kind.clone(), now_ms());
+        let failure = sent.as_ref().err().map(|it| it.reason.clone());
+        monitor.record(AttemptRecord { event, kind: kind.clone(), time_ms, failure });
+        let failure = match sent {
+            Ok(discarded) => {
+                self.outbox.acknowledge(&attempt);
+                monitor.update(|it| {
+                    it.delivered += attempt.messages.len() as u64 - discarded;
+                    it.discarded += discarded;
+                });
+                return if attempt.is_replay {
+                    self.parked.remove(event).map(drop)
+                } else {
+                    Ok(())
+                };
+            }
+            Err(failure) => failure,
+        };
+        monitor.update(|it| it.delivery_failures += 1);
+        let (now, may_park) = (self.started.elapsed(), monitor.progress().parked < PARKED_MAX);
+        match self.outbox.fail(&attempt, &failure, now, may_park) {
+            Verdict::Retry(wait) => {
+                let problem = format!("cannot deliver events: {}", failure.reason);
+                tracing::warn!(%event, retry_in_ms = wait.as_millis(), "{problem}");
+                monitor.update(|it| it.problem = Some(problem));
+            }
+            Verdict::Park(failures) => {
+                let earlier = self.parked.get(event)?.map(|it| it.attempts);
+                // An operator has removed it during its replay.
+                if attempt.is_replay && earlier.is_none() {
+                    return Ok(());
+                }
+                let attempts = failures.saturating_add(earlier.unwrap_or(0));
+                let (failure, body) = (failure.reason, String::from_utf8_lossy(&first.body).into());
+                tracing::error!(%event, attempts, "parked an event, which needs a replay: {failure}");
+                self.parked.park(&ParkedEvent { event, kind, attempts, failure, time_ms, body })?;
+                monitor.update(|it| it.parked += u64::from(earlier.is_none()));
+            }
+        }
         Ok(())
     }
 
-    async fn fetch(&mut self) -> Result<Result<(), Failure>, RelayError> {
-        let (after, wallet) = (self.outbox.acknowledged(), self.config.selection.wallet);
-        let query = EventQuery { after, wallet, limit: PAGE_MAX, wait: true };
-        let client = self.config.client.clone();
-        let EventPage { chain, events, next_after, height, .. } =
-            match tokio::task::spawn_blocking(move || client.events(&query)).await {
-                Ok(Ok(page)) => page,
-                // The cursor, the filter or the credential is wrong, or the blocks are gone.
-                Ok(Err(refusal @ ClientError::Refused { status: 400..=404 | 409 | 410, .. })) => {
-                    // A cursor that trails could pass for valid after a restart, although events
-                    // that a restore has lost were delivered.
-                    self.save()?;
-                    return Err(refusal.into());
-                }
-                Ok(Err(error)) => return Ok(Err(error.into())),
-                Err(error) => return Ok(Err(error.into())),
-            };
-        self.saved.check_chain(chain)?;
-        self.metrics.node_height.set(height);
-        let messages = events.into_iter().flat_map(|event| self.config.selection.messages(event));
-        self.outbox.fill(messages, next_after);
-        Ok(Ok(()))
+    fn take_replays(&mut self) -> Result<(), RelayError> {
+        let count = self.parked.ids()?.len() as u64;
+        self.config.monitor.update(|it| it.parked = count);
+        if !self.outbox.has_replays() {
+            for ParkedEvent { event, kind, body, .. } in self.parked.requested(REPLAYS_MAX)? {
+                // One key keeps the replays in the order of the ledger.
+                let (ordering_keys, body) = ([[0; 16]].into(), body.into());
+                self.outbox.replay(Message { event, kind, wallet: None, ordering_keys, body });
+            }
+        }
+        Ok(())
+    }
+
+    fn fetch(&self, after: EventId) -> impl Future<Output = Fetched> + use<> {
+        let (client, translator) = (self.config.client.clone(), self.config.translator.clone());
+        let wait = self.fetch_backoff.as_ref().map_or(Duration::ZERO, |(_, wait)| *wait);
+        let unconfirmed =
+            self.saved.ahead.as_ref().filter(|_| !self.has_fetched).map(|it| it.up_to);
+        let wallet = translator.wallet();
+        let read = move || {
+            // The cursor can still be valid although a restore has lost later events.
+            if let Some(after) = unconfirmed {
+                client.events(&EventQuery { after, wallet, limit: 1, wait: false })?;
+            }
+            let mut page =
+                client.events(&EventQuery { after, wallet, limit: PAGE_MAX, wait: true })?;
+            let messages = translator.translate(std::mem::take(&mut page.events));
+            Ok((page, messages.map_err(FetchError::Temporary)?))
+        };
+        async move {
+            sleep(wait).await;
+            let read = tokio::task::spawn_blocking(read).await;
+            read.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+        }
+    }
+
+    fn on_fetched(&mut self, fetched: Fetched) -> Result<(), RelayError> {
+        match fetched {
+            Ok((page, messages)) => {
+                self.saved.check_chain(page.chain)?;
+                self.config.monitor.update(|it| it.node_height = page.height);
+                self.outbox.fill(messages, page.next_after);
+                (self.fetch_backoff, self.has_fetched) = (None, true);
+            }
+            Err(FetchError::Refused(refusal)) => {
+                // A cursor that trails could pass for valid after a restart, although events that
+                // a restore has lost were delivered.
+                self.save()?;
+                return Err(refusal.into());
+            }
+            Err(FetchError::Temporary(failure)) => {
+                let (max, seed) = (self.config.backoff_max, self.seed);
+                let (waits, wait) = self.fetch_backoff.get_or_insert((backoff(max, seed), max));
+                *wait = waits.next().unwrap_or(max);
+                let problem = format!("cannot fetch events: {}", failure.reason);
+                tracing::warn!(retry_in_ms = wait.as_millis(), "{problem}");
+                self.config.monitor.update(|it| {
+                    it.fetch_failures += 1;
+                    it.problem = Some(problem);
+                });
+            }
+        }
+        Ok(())
     }
 
     fn save(&mut self) -> Result<(), RelayError> {
-        let cursor = Cursor { after: self.outbox.acknowledged(), ..self.saved };
+        let (after, ahead) = self.outbox.cursor();
+        let cursor = Cursor { chain: self.saved.chain, after, ahead };
         if cursor != self.saved {
-            self.file.write(cursor)?;
-            (self.saved, self.saved_at) = (cursor, Instant::now());
-            self.metrics.cursor_height.set(cursor.after.height);
+            self.file.write(&cursor)?;
+            self.saved = cursor;
+            self.config.monitor.update(|it| it.cursor_height = after.height);
         }
         Ok(())
     }

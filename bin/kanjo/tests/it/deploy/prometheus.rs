@@ -134,8 +134,10 @@ fn rules_and_dashboard_work_on_a_real_cluster() {
     assert!(!queries.is_empty());
     let expressions = rules.iter().map(|rule| rule["query"].as_str().unwrap());
     for expression in expressions.clone().chain(queries.iter().map(String::as_str)) {
-        // This cluster has no bridge. The relayer's own tests read its metrics.
-        let of_cluster = selectors(expression).filter(|it| !it.starts_with("kanjo_bridge_"));
+        // This cluster has none of these services. Their own tests read their metrics.
+        let services = ["kanjo_bridge_", "kanjo_events_", "kanjo_wallets_"];
+        let of_cluster =
+            selectors(expression).filter(|it| !services.iter().any(|name| it.starts_with(name)));
         of_cluster.for_each(|selector| prometheus.wait_for_result(selector));
     }
     // The comparison drops NaN, which a quantile without samples returns.

@@ -95,8 +95,8 @@ impl Amqp {
         Ok(discarded)
     }
 
-    pub(super) async fn close(self) {
-        if let Some(connection) = self.session {
+    pub(super) async fn close(&mut self) {
+        if let Some(connection) = self.session.take() {
             connection.close().await;
         }
     }

@@ -14,16 +14,37 @@ pub use amqp::AmqpOptions;
 use crate::RelayError;
 use crate::error::Failure;
 use crate::message::Message;
+use crate::outbox::Discipline;
 use kanjo_broker::{Endpoint, Login};
+use serde::{Deserialize, Serialize};
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// Time that a broker gets to confirm the end of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of the name of an exchange or queue, or of a topic prefix, in bytes.
 const NAME_BYTES_MAX: usize = 200;
+
+/// How a webhook gets its events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct WebhookOptions {
+    /// Maximum number of concurrent requests.
+    pub in_flight: NonZeroU16,
+    /// Whether an event waits for the earlier ones of its wallets.
+    pub ordered: bool,
+    /// The time for which an event must have failed before it is parked, in seconds.
+    pub park_after_s: u32,
+}
+
+impl Default for WebhookOptions {
+    fn default() -> Self {
+        Self { in_flight: NonZeroU16::MIN.saturating_add(63), ordered: true, park_after_s: 60 }
+    }
+}
 
 /// The settings that both kinds of broker have.
 pub struct BrokerOptions {
@@ -50,15 +71,15 @@ impl BrokerOptions {
 
 enum Protocol {
     Webhook(webhook::Webhook),
-    Amqp(amqp::Amqp),
-    Mqtt(mqtt::Mqtt),
+    Amqp(Mutex<amqp::Amqp>),
+    Mqtt(Mutex<mqtt::Mqtt>),
 }
 
 /// The receiver of a relay's messages. It connects when the first one is due.
 pub struct Destination {
     protocol: Protocol,
     origin: String,
-    in_flight: usize,
+    discipline: Discipline,
 }
 
 impl Destination {
@@ -66,10 +87,19 @@ impl Destination {
     ///
     /// # Errors
     /// Returns [`RelayError`] if the endpoint or the secret file is invalid.
-    pub fn webhook(endpoint: &Endpoint, secret_file: PathBuf) -> Result<Self, RelayError> {
+    pub fn webhook(
+        endpoint: &Endpoint,
+        secret_file: PathBuf,
+        options: WebhookOptions,
+    ) -> Result<Self, RelayError> {
         let address = endpoint.resolve(("http", 80, 443))?;
         let protocol = Protocol::Webhook(webhook::Webhook::new(&address, secret_file)?);
-        Ok(Self { protocol, origin: address.origin(), in_flight: 1 })
+        let discipline = Discipline::Requests {
+            in_flight_max: options.in_flight.get().into(),
+            is_ordered: options.ordered,
+            park_after: Duration::from_secs(options.park_after_s.into()),
+        };
+        Ok(Self { protocol, origin: address.origin(), discipline })
     }
 
     /// Returns a topic exchange of an AMQP 0-9-1 broker.
@@ -82,9 +112,9 @@ impl Destination {
         options: AmqpOptions,
     ) -> Result<Self, RelayError> {
         let address = endpoint.resolve(kanjo_broker::amqp::SCHEME)?;
-        let (origin, in_flight) = (address.origin(), broker.in_flight.get().into());
-        let protocol = Protocol::Amqp(amqp::Amqp::new(address, broker, options)?);
-        Ok(Self { protocol, origin, in_flight })
+        let (origin, batch_max) = (address.origin(), broker.in_flight.get().into());
+        let protocol = Protocol::Amqp(amqp::Amqp::new(address, broker, options)?.into());
+        Ok(Self { protocol, origin, discipline: Discipline::Sequence { batch_max } })
     }
 
     /// Returns an MQTT 5 broker, whose topics start with `prefix`.
@@ -97,9 +127,9 @@ impl Destination {
         prefix: String,
     ) -> Result<Self, RelayError> {
         let address = endpoint.resolve(kanjo_broker::mqtt::SCHEME)?;
-        let (origin, in_flight) = (address.origin(), broker.in_flight.get().into());
-        let protocol = Protocol::Mqtt(mqtt::Mqtt::new(address, broker, prefix)?);
-        Ok(Self { protocol, origin, in_flight })
+        let (origin, batch_max) = (address.origin(), broker.in_flight.get().into());
+        let protocol = Protocol::Mqtt(mqtt::Mqtt::new(address, broker, prefix)?.into());
+        Ok(Self { protocol, origin, discipline: Discipline::Sequence { batch_max } })
     }
 
     /// Returns the scheme, host and port. The rest of a URL may be secret.
@@ -108,34 +138,30 @@ impl Destination {
         &self.origin
     }
 
-    pub(crate) fn in_flight(&self) -> usize {
-        self.in_flight
+    pub(crate) fn discipline(&self) -> Discipline {
+        self.discipline
     }
 
     /// Sends messages in order and waits for their acknowledgements. Returns how many of them were
     /// discarded as unroutable.
-    pub(crate) async fn send(
-        &mut self,
-        messages: &[Message],
-        limit: Duration,
-    ) -> Result<u64, Failure> {
+    pub(crate) async fn send(&self, messages: &[Message], limit: Duration) -> Result<u64, Failure> {
         let sending = async {
-            match &mut self.protocol {
+            match &self.protocol {
                 Protocol::Webhook(webhook) => webhook.send(messages).await.map(|()| 0),
-                Protocol::Amqp(amqp) => amqp.send(messages).await,
-                Protocol::Mqtt(mqtt) => mqtt.send(messages).await,
+                Protocol::Amqp(amqp) => amqp.lock().await.send(messages).await,
+                Protocol::Mqtt(mqtt) => mqtt.lock().await.send(messages).await,
             }
         };
         let late = |_| Err(Failure::new(format!("no acknowledgement within {limit:?}")));
         timeout(limit, sending).await.unwrap_or_else(late)
     }
 
-    pub(crate) async fn close(self) {
+    pub(crate) async fn close(&self) {
         // Every acknowledged message is safe, however the connection ends.
-        let _ = match self.protocol {
+        let _ = match &self.protocol {
             Protocol::Webhook(_) => Ok(()),
-            Protocol::Amqp(amqp) => timeout(CLOSE_TIMEOUT, amqp.close()).await,
-            Protocol::Mqtt(mqtt) => timeout(CLOSE_TIMEOUT, mqtt.close()).await,
+            Protocol::Amqp(amqp) => timeout(CLOSE_TIMEOUT, amqp.lock().await.close()).await,
+            Protocol::Mqtt(mqtt) => timeout(CLOSE_TIMEOUT, mqtt.lock().await.close()).await,
         };
     }
 }

@@ -83,8 +83,8 @@ impl Mqtt {
         Ok(discarded)
     }
 
-    pub(super) async fn close(self) {
-        let Some(Session { client, mut events, .. }) = self.session else { return };
+    pub(super) async fn close(&mut self) {
+        let Some(Session { client, mut events, .. }) = self.session.take() else { return };
         if client.try_disconnect().is_ok() {
             while events.poll().await.is_ok_and(|it| it != Event::Outgoing(Outgoing::Disconnect)) {}
         }

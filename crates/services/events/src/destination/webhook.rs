@@ -52,10 +52,11 @@ impl Webhook {
                     .await;
             if !head.status.is_success() {
                 let reason = format!("the receiver answered {}", head.status);
-                return Err(Failure {
-                    reason,
-                    retry_after: retry_after(&head.headers, SystemTime::now()),
-                });
+                // These statuses are about the receiver or a proxy, and not about the event.
+                let is_rejection = !matches!(head.status.as_u16(), 429 | 502..=504);
+                let retry_after = retry_after(&head.headers, SystemTime::now());
+                let retry_after = retry_after.filter(|_| !is_rejection);
+                return Err(Failure { reason, retry_after, is_rejection });
             }
         }
         Ok(())

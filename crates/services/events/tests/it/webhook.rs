@@ -168,7 +168,10 @@ fn a_cursor_has_one_relay_and_one_ledger_and_filters_select_events() {
         let summary = |it: Notification| {
             (it.kind, it.data.entries.iter().map(|it| it.amount.0).collect::<Vec<_>>())
         };
-        receiver.take().into_iter().map(summary).collect::<Vec<_>>()
+        let mut received = receiver.take();
+        // Events of different wallets arrive in any order.
+        received.sort_by_key(|it| it.data.id);
+        received.into_iter().map(summary).collect::<Vec<_>>()
     };
     assert_eq!(
         delivered("a", &with(&["--type", "*.declined,wallet.*", "--type", "funds.issued"])),
