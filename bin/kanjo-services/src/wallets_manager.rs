@@ -2,6 +2,7 @@
 //! `kanjo dev`.
 
 mod rotation;
+mod webhook;
 
 use clap::{Args, Subcommand};
 use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
@@ -37,6 +38,8 @@ pub enum WalletsManagerCommand {
     Serve(ServeArgs),
     /// Show the signing limits of the API clients, or change those of one.
     Limit(SigningLimitArgs),
+    /// List the webhooks, or add, change or remove one.
+    Webhook(Box<webhook::WebhookArgs>),
     /// Replace the key of the manager and of all its customers, while it serves.
     RotateKey(rotation::RotateKeyArgs),
     /// Show the manager's keys, and check on the ledger which customers have the newest one.
@@ -155,6 +158,7 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
         WalletsManagerCommand::Serve(args) => serve(ctx, args),
         WalletsManagerCommand::Dev(args) => dev(ctx, args),
         WalletsManagerCommand::Limit(args) => limit(ctx, args),
+        WalletsManagerCommand::Webhook(args) => webhook::webhook(ctx, args),
         WalletsManagerCommand::RotateKey(args) => rotation::rotate_key(ctx, args),
         WalletsManagerCommand::KeyStatus(data) => rotation::key_status(ctx, &data.open()?),
         WalletsManagerCommand::Audit { data, limit, rotation } => {
@@ -375,7 +379,13 @@ fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> Cl
     let mut files = Files::open(&[directory.path().to_owned()], &[])?;
     if files.files.iter().all(|(_, file)| file.all().is_empty()) {
         let api_key = ApiKey::generate()?;
-        let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
+        let scopes = Scopes::of(&[
+            Scope::Submit,
+            Scope::ReadAll,
+            Scope::Fund,
+            Scope::Administer,
+            Scope::Monitor,
+        ]);
         files.add(&Credential::new("dev", api_key.fingerprint(), scopes))?;
         api_key.write(&key_file)?;
         files.write()?;

@@ -7,6 +7,7 @@
 //! DIR/audit/                 the audit log of signatures, from which daily totals are restored
 //! DIR/audit-rotation/        the audit log of the signatures that rotated the key
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
+//! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
@@ -252,7 +253,11 @@ impl Directory {
         write(&self.0.join(CHECKPOINT_FILE), checkpoint)
     }
 
-    pub(crate) fn genesis(&self) -> Result<Genesis, AuthError> {
+    /// Reads the genesis of its ledger.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if the file is unreadable or invalid.
+    pub fn genesis(&self) -> Result<Genesis, AuthError> {
         read(&self.0.join("genesis.json"))
     }
 }
@@ -261,11 +266,11 @@ fn invalid(path: &Path) -> impl FnOnce(serde_json::Error) -> AuthError {
     |error| AuthError::Content { path: path.to_owned(), problem: error.to_string() }
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> Result<T, AuthError> {
+pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, AuthError> {
     serde_json::from_slice(&read_private(path)?).map_err(invalid(path))
 }
 
-fn write(path: &Path, value: &impl Serialize) -> Result<(), AuthError> {
+pub(crate) fn write(path: &Path, value: &impl Serialize) -> Result<(), AuthError> {
     let json = serde_json::to_string_pretty(value).map_err(invalid(path))? + "\n";
     write_private(path, json.as_bytes())
 }

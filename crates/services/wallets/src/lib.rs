@@ -16,6 +16,7 @@
 //!   a [`rotation`] has replaced that user's key, no customer can get the old one.
 //! - Whatever gives a signature its meaning is proven: a token's decimals, the customer behind an
 //!   external id, the token of a hold, and the terms of a payment request.
+//! - An event, also in a [webhook](webhooks), carries the objects that the routes return.
 //! - A status of 200 means that the transaction succeeded and is final. A request that may have had
 //!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
 #![forbid(unsafe_code)]
@@ -30,6 +31,7 @@ mod plan;
 mod problem;
 pub mod rotation;
 mod server;
+pub mod webhooks;
 
 pub use keyring::{Keyring, KeyringError};
 pub use server::{Config, PORT_DEFAULT, Server, StartError};

@@ -104,7 +104,7 @@ impl Manager {
             // The node refuses numbers that no token can have.
             ProveError::UnknownToken(_)
             | ProveError::Client(ClientError::Refused { status: 400, .. }) => {
-                problem::unknown("token", "token")
+                problem::unknown_value("token", "token", &token.to_string())
             }
             error => problem::of_proof(error),
         })

@@ -94,19 +94,19 @@ impl Manager {
     pub(crate) fn party(&self, text: &str, field: &str) -> Result<Party> {
         let address = Address::parse(text);
         let item = if matches!(address, Address::Wallet(_)) { "wallet" } else { "customer" };
-        self.find(address)?.ok_or_else(|| problem::unknown(item, field))
+        self.find(address)?.ok_or_else(|| problem::unknown_value(item, field, text))
     }
 
     /// Returns the customer that `text` names, and its id.
     pub(crate) fn customer(&self, text: &str, field: &str) -> Result<(UserId, Party)> {
         let party = self.party(text, field)?;
-        Ok((party.customer.ok_or_else(|| problem::unknown("customer", field))?, party))
+        Ok((party.customer.ok_or_else(|| problem::unknown_value("customer", field, text))?, party))
     }
 
     /// Returns the customer or the treasury that `text` names.
     pub(crate) fn own_party(&self, text: &str, field: &str) -> Result<Party> {
         let party = Some(self.party(text, field)?).filter(|it| it.kind != PartyKind::External);
-        party.ok_or_else(|| problem::unknown("customer", field))
+        party.ok_or_else(|| problem::unknown_value("customer", field, text))
     }
 
     /// Returns the party of a wallet that the ledger has named.

@@ -16,6 +16,9 @@ pub(crate) type Result<T> = std::result::Result<T, ApiError>;
 /// The code of an error after which the ledger cannot be asked anything else either.
 pub(crate) const LEDGER_UNAVAILABLE: &str = "ledger_unavailable";
 
+/// Maximum length of a value that an error repeats. No id is longer.
+const VALUE_CHARS_MAX: usize = 128;
+
 /// The codes that other servers do not have, or have with another meaning.
 #[rustfmt::skip]
 pub(crate) const CODES: &[Code] = &[
@@ -28,17 +31,24 @@ pub(crate) const CODES: &[Code] = &[
     Code(404, "unknown_schedule", "No such schedule concerns this manager."),
     Code(404, "unknown_payment_request", "The payment request does not exist."),
     Code(404, "unknown_transaction", "No final block has such a transaction of this manager."),
+    Code(404, "unknown_split", "No such split concerns this manager."),
+    Code(404, "unknown_action", "No such freeze or chargeback concerns this manager."),
+    Code(404, "unknown_webhook", "This process has no webhook with this name."),
+    Code(404, "unknown_parked_event", "The webhook has not parked this event."),
+    Code(409, "ledger_restored", "A restore has lost the block of `after`. Undo the events after `resume_after`, and continue from there."),
     Code(410, "dropped", "The answer may be in blocks that the ledger has pruned."),
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
+    Code(422, "too_many_payers", "A batch, or the refund of a split, takes money from more than 15 customers."),
     Code(422, "name_not_attested", "The manager may not attest names: no operator has given it a quota of users."),
     Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request."),
     Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
     Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
     Code(503, "invalid_proof", "A node's answer contradicts the genesis. Nothing was signed."),
+    Code(503, "webhook_unavailable", "The files of the parked events are unusable."),
     Code(503, "signing_unavailable", "The PKCS#11 token, the limits or the random number generator failed. Nothing was signed."),
 ];
 
-fn unavailable(code: &str, cause: impl Display, detail: &str) -> ApiError {
+pub(crate) fn unavailable(code: &str, cause: impl Display, detail: &str) -> ApiError {
     // The cause may name addresses and files that are not the client's concern.
     tracing::warn!(%cause, "{code}");
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, code, detail)
@@ -91,10 +101,24 @@ pub(crate) fn unknown(item: &str, field: &str) -> ApiError {
     ApiError::not_found(&code, format!("There is no such {item}."), field)
 }
 
+/// Works like [`unknown`], and repeats the `value` of the field.
+pub(crate) fn unknown_value(item: &str, field: &str, value: &str) -> ApiError {
+    let mut error = unknown(item, field);
+    let value: String = value.chars().take(VALUE_CHARS_MAX).collect();
+    error.body.detail = format!("There is no {item} {value:?}.");
+    error
+}
+
 /// Translates the error of a query. The node's 400 is about a parameter that was passed through.
 pub(crate) fn of_query(error: ClientError) -> ApiError {
     match error {
         ClientError::Refused { status: 400, body } if body.code == "bad_request" => body.into(),
+        ClientError::Refused { status: 409, body } if body.code == "ledger_restored" => {
+            match body.field.as_deref() {
+                Some("after") => body.into(),
+                _ => ledger_unavailable(body.detail),
+            }
+        }
         ClientError::Refused { status: 410, body } if body.code == "dropped" => body.into(),
         error => ledger_unavailable(error),
     }

@@ -4,6 +4,7 @@ use crate::directory::lock_audit;
 use crate::http;
 use crate::keyring::Keyring;
 use crate::manager::Manager;
+use crate::webhooks::Supervisor;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::{Client, ClientError};
 use kanjo_http::server::HttpService;
@@ -60,6 +61,7 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Server {
     service: HttpService,
+    _webhooks: Supervisor,
     user: UserId,
     _lock: File,
 }
@@ -79,12 +81,14 @@ impl Server {
             lock_audit(&directory.audit())?.ok_or_else(|| StartError::Locked(path.to_owned()))?;
         let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
-        let manager = Manager::open(keyring, client, policy)?;
+        let directory = directory.clone();
+        let manager = Arc::new(Manager::open(keyring, client, policy)?);
         check_node(&manager.client)?;
         let user = manager.user;
-        let router = http::router(manager, gate.clone(), limiter.clone());
+        let webhooks = Supervisor::start(directory, manager.clone())?;
+        let router = http::router(manager, webhooks.monitors(), gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
-        Ok(Self { service, user, _lock: lock })
+        Ok(Self { service, _webhooks: webhooks, user, _lock: lock })
     }
 
     /// Returns the URL of the API.

@@ -12,10 +12,14 @@ use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use kanjo_api::submit::taken_external_id;
+use kanjo_api::{ErrorBody, SubmitOutcome};
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
-use kanjo_types::Refusal;
+use kanjo_types::label::LabelKind;
+use kanjo_types::record::RowKey;
+use kanjo_types::{Operation, Refusal, ResultCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -30,7 +34,22 @@ pub(super) struct Command<T> {
     api: Arc<Api>,
     may_fund: bool,
     intent: Intent,
+    /// What its external ids name.
+    label_kind: LabelKind,
     pub body: T,
+}
+
+/// The body of a request that changes the ledger.
+pub(super) trait RequestBody: Send + 'static {
+    /// Returns the external ids that the request would assign, each after the name of its field.
+    fn external_ids(&self) -> Vec<(String, String)> {
+        Vec::new()
+    }
+
+    /// Returns the field that has caused the operation with this index.
+    fn field_of(_operations: &[Operation], _index: u32) -> Option<String> {
+        None
+    }
 }
 
 /// What a client may do beyond calling the route.
@@ -101,11 +120,54 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
         let canonical = canonical.map_err(|it| ApiError::bad_request(it.to_string(), "body"))?;
         let intent =
             Intent::new(client, idempotency_key(&parts.headers)?, parts.uri.path(), &canonical);
-        Ok(Self { api: api.clone(), may_fund: principal.has(Scope::Fund), intent, body })
+        let label_kind =
+            if parts.uri.path() == "/v1/customers" { LabelKind::User } else { LabelKind::Payment };
+        let may_fund = principal.has(Scope::Fund);
+        Ok(Self { api: api.clone(), may_fund, intent, label_kind, body })
     }
 }
 
-impl<T: Send + 'static> Command<T> {
+impl Manager {
+    /// Returns the problem for a request that repeats one of its `external_ids`, which names the
+    /// original. Its code is the same whatever else is wrong with the request.
+    fn duplicate(
+        &self,
+        kind: LabelKind,
+        external_ids: &[(String, String)],
+        is_wanted: impl Fn(RowKey) -> bool,
+    ) -> Result<Option<ErrorBody>> {
+        for (field, id) in external_ids {
+            let key = Some(RowKey::external_id(kind, id, self.user)).filter(|it| is_wanted(*it));
+            let original = key.map_or(Ok(None), |key| self.client.external_id(key));
+            if let Some(original) = original.map_err(problem::of_query)? {
+                let taken = problem::certain_failure(ResultCode::ExternalIdTaken, field);
+                return Ok(Some(taken.body.with_original(&original)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Completes the problem of a transaction that was recorded as failed.
+    fn explain<T: RequestBody>(
+        &self,
+        receipt: &Receipt,
+        failure: ErrorBody,
+        (kind, external_ids): (LabelKind, &[(String, String)]),
+    ) -> Result<ErrorBody> {
+        let Some(outcome @ SubmitOutcome::Recorded { failed_operation: Some(index), .. }) =
+            failure.outcome.as_deref()
+        else {
+            return Ok(failure);
+        };
+        let taken = taken_external_id(&receipt.body, outcome);
+        Ok(match self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
+            Some(duplicate) => duplicate.with_outcome(outcome.clone()),
+            None => ErrorBody { field: T::field_of(&receipt.body.operations, *index), ..failure },
+        })
+    }
+}
+
+impl<T: RequestBody> Command<T> {
     /// Returns the name of the client.
     pub(super) fn client(&self) -> String {
         self.intent.client.clone()
@@ -116,7 +178,7 @@ impl<T: Send + 'static> Command<T> {
         self,
         plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
     ) -> Result<Json<DryRun>> {
-        let Self { api, may_fund, intent: Intent { client, .. }, body } = self;
+        let Self { api, may_fund, intent: Intent { client, .. }, body, .. } = self;
         api.blocking(move |manager| {
             let plan = plan(manager, Rights::of(manager, &client, may_fund)?, body)?;
             manager.dry_run(&client, plan.into()).map(Json)
@@ -131,22 +193,42 @@ impl<T: Send + 'static> Command<T> {
         plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
         render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
     ) -> Result<Response> {
-        let Self { api, may_fund, intent, body } = self;
+        self.respond(plan, |manager, receipt| render(manager, receipt).map(Json)).await
+    }
+
+    /// Works like [`Command::run`], with a `render` that chooses the status too.
+    pub(super) async fn respond<P: Into<Plan>, R: IntoResponse>(
+        self,
+        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
+        render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
+    ) -> Result<Response> {
+        let Self { api, may_fund, intent, label_kind, body } = self;
         let admitted = api.commands.admit(&intent.client).await?;
         let respond = move |manager: &Manager| {
             let _admitted = admitted;
+            let external_ids = body.external_ids();
             let rights = Rights::of(manager, &intent.client, may_fund);
             let plan = rights.and_then(|rights| plan(manager, rights, body));
-            let receipt = manager.execute(&intent, plan.map(Into::into))?;
+            let receipt = match manager.execute(&intent, plan.map(Into::into)) {
+                // The first request may have used up a limit, ended a hold or closed a wallet.
+                Err(error) if may_hide_duplicate(&error.body) => {
+                    let duplicate = manager.duplicate(label_kind, &external_ids, |_| true)?;
+                    return Err(duplicate.map_or(error, ApiError::from));
+                }
+                receipt => receipt?,
+            };
             let response = match receipt.failure.clone() {
-                Some(failure) => ApiError::from(failure).into_response(),
+                Some(failure) => {
+                    let ids = (label_kind, &external_ids[..]);
+                    ApiError::from(manager.explain::<T>(&receipt, failure, ids)?).into_response()
+                }
                 None => {
                     // Money has moved, so no error may say that nothing happened.
                     let unknown = |it: ApiError| match it.body.code.as_str() {
                         code if code == Refusal::IdempotencyConflict.code() => it,
                         _ => problem::outcome_unknown(receipt.id, it.body.detail),
                     };
-                    Json(render(manager, &receipt).map_err(unknown)?).into_response()
+                    render(manager, &receipt).map_err(unknown)?.into_response()
                 }
             };
             let replayed = receipt.is_replayed.then_some([(REPLAYED_HEADER, "true")]);
@@ -154,4 +236,10 @@ impl<T: Send + 'static> Command<T> {
         };
         api.blocking(respond).await
     }
+}
+
+/// Returns whether a problem would make a client think that its request has never succeeded.
+fn may_hide_duplicate(problem: &ErrorBody) -> bool {
+    (403..500).contains(&problem.status)
+        && !["forbidden", Refusal::IdempotencyConflict.code()].contains(&problem.code.as_str())
 }

@@ -1,6 +1,6 @@
 //! Customers: create, list, show, update and close them; and their balances.
 
-use super::command::Command;
+use super::command::{Command, RequestBody};
 use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
 use super::payee_names::Name;
 use super::{Api, unexpected};
@@ -56,6 +56,8 @@ pub(super) struct CustomerUpdate {
     #[serde(default)]
     metadata: BTreeMap<String, String>,
 }
+
+impl RequestBody for CustomerUpdate {}
 
 /// A customer: a user of the ledger with one wallet, for whom the manager signs.
 #[derive(Debug, Serialize, ToSchema)]
@@ -148,6 +150,32 @@ impl Manager {
         let label = label.map(Into::into).unwrap_or_default();
         Customer { id, wallet: WalletId::derive(self.chain, id, 0), label }
     }
+
+    /// Describes a customer as it is now.
+    pub(super) fn customer_details(&self, id: UserId) -> Result<CustomerDetails> {
+        let label = self.client.user(id).map_err(problem::of_query)?.label;
+        let customer = self.customer_view(id, label);
+        let wallet = self.client.wallet_page(customer.wallet, Default::default());
+        Ok(CustomerDetails { customer, closed: wallet.map_err(problem::of_query)?.closed })
+    }
+
+    /// Returns the present balances of a wallet.
+    pub(super) fn balances(&self, wallet: WalletId) -> Result<Vec<Balance>> {
+        let balance = |view: BalanceView| Balance {
+            balance: SignedDecimal::new(
+                SignedAmount::between(view.overdraft.0, view.balance.0),
+                view.decimals,
+            ),
+            held: Decimal::new(view.reserved, view.decimals),
+            available: Decimal::new(view.available, view.decimals),
+            booked: SignedDecimal::new(view.booked, view.decimals),
+            frozen: view.frozen,
+            freezes: view.freezes,
+            token: view.symbol,
+        };
+        let view = self.client.wallet(wallet).map_err(problem::of_query)?;
+        Ok(view.balances.into_iter().map(balance).collect())
+    }
 }
 
 /// Creates a customer with an empty wallet.
@@ -231,11 +259,7 @@ pub(super) async fn get(
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<CustomerDetails>> {
     api.blocking(move |manager| {
-        let (id, party) = manager.customer(&path.customer, "customer")?;
-        let label = manager.client.user(id).map_err(problem::of_query)?.label;
-        let wallet = manager.client.wallet_page(party.wallet, Default::default());
-        let closed = wallet.map_err(problem::of_query)?.closed;
-        Ok(Json(CustomerDetails { customer: manager.customer_view(id, label), closed }))
+        manager.customer_details(manager.customer(&path.customer, "customer")?.0).map(Json)
     })
     .await
 }
@@ -272,22 +296,9 @@ pub(super) async fn balances(
     State(api): State<Arc<Api>>,
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<Balances>> {
-    let balance = |view: BalanceView| Balance {
-        balance: SignedDecimal::new(
-            SignedAmount::between(view.overdraft.0, view.balance.0),
-            view.decimals,
-        ),
-        held: Decimal::new(view.reserved, view.decimals),
-        available: Decimal::new(view.available, view.decimals),
-        booked: SignedDecimal::new(view.booked, view.decimals),
-        frozen: view.frozen,
-        freezes: view.freezes,
-        token: view.symbol,
-    };
     api.blocking(move |manager| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
-        let view = manager.client.wallet(wallet).map_err(problem::of_query)?;
-        Ok(Json(Balances { balances: view.balances.into_iter().map(balance).collect() }))
+        Ok(Json(Balances { balances: manager.balances(wallet)? }))
     })
     .await
 }

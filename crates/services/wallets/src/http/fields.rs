@@ -52,8 +52,10 @@ impl Decimal {
 
     /// Returns the amount in the smallest units of `token`, without rounding.
     pub(super) fn units(&self, token: &ProvenToken) -> Result<Amount> {
-        Amount::parse_decimal(&self.0, token.decimals)
-            .map_err(|error| problem::invalid("invalid_amount", &format!("{error}."), "amount"))
+        Amount::parse_decimal(&self.0, token.decimals).map_err(|error| {
+            let detail = format!("{:.50} is no amount of {}: {error}.", self.0, token.symbol);
+            problem::invalid("invalid_amount", &detail, "amount")
+        })
     }
 }
 
@@ -153,6 +155,12 @@ macro_rules! labelled_request {
             metadata: std::collections::BTreeMap<String, String>,
         }
 
+        impl super::command::RequestBody for $name {
+            fn external_ids(&self) -> Vec<(String, String)> {
+                Vec::from_iter(self.external_id.clone().map(|id| ("external_id".to_owned(), id)))
+            }
+        }
+
         impl $name {
             fn label(&self) -> Label {
                 let (external_id, category) = (self.external_id.clone(), self.category.clone());
@@ -167,3 +175,5 @@ pub(super) use labelled_request;
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NoFields {}
+
+impl super::command::RequestBody for NoFields {}

@@ -6,7 +6,7 @@
 //! - Increasing or extending a hold needs the rights to place it. The limit per payment applies to
 //!   its total, with its tolerance.
 
-use super::command::{Command, Rights};
+use super::command::{Command, RequestBody, Rights};
 use super::fields::{Decimal, Label, NoFields, expires_ms, labelled_request};
 use super::lists::{ListParameters, Step, timeline};
 use super::payments::Payment;
@@ -88,6 +88,9 @@ pub(super) struct Extension {
     #[schema(minimum = 1, maximum = 31_536_000, examples(1_209_600))]
     expires_in_s: u32,
 }
+
+impl RequestBody for Adjustment {}
+impl RequestBody for Extension {}
 
 /// Money that is held for a payment.
 #[derive(Debug, Serialize, ToSchema)]
@@ -279,7 +282,7 @@ impl Manager {
     }
 
     /// Describes a node's view of a hold, if it is one of the manager's.
-    fn hold_details(&self, view: HoldView) -> Result<Option<HoldDetails>> {
+    pub(super) fn hold_details(&self, view: HoldView) -> Result<Option<HoldDetails>> {
         let own = self.own_hold(view.from, view.to, view.agent, view.is_linked)?;
         let Some(OwnHold { from, to, .. }) = own else { return Ok(None) };
         let decimal = |amount| Decimal::new(amount, view.decimals);

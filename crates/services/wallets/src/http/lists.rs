@@ -40,24 +40,8 @@ pub(super) struct ListParameters {
     limit: Option<usize>,
 }
 
-impl ListParameters {
-    /// Returns whether the list is limited to an external id.
-    pub(super) fn has_external_id(&self) -> bool {
-        self.external_id.is_some()
-    }
-
-    /// Returns the external id, if no other filter is given.
-    pub(super) fn only_external_id(&self) -> Option<String> {
-        let has_others = self.customer.is_some()
-            || self.token.is_some()
-            || self.status.is_some()
-            || self.from_ms.or(self.to_ms).is_some();
-        self.external_id.clone().filter(|_| !has_others)
-    }
-}
-
 /// One step in the timeline of a payment or hold.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub(super) struct Step {
     /// What happened.
     pub kind: PaymentStepKind,

@@ -1,11 +1,15 @@
 //! The REST API: its routes, their rights, and its OpenAPI document.
 
+mod actions;
+mod batches;
 mod command;
 mod customers;
 mod dry_runs;
+pub(crate) mod events;
 mod exchanges;
 mod fields;
 mod holds;
+mod kinds;
 mod lists;
 mod monitoring;
 mod payee_names;
@@ -14,10 +18,12 @@ mod payments;
 mod schedules;
 mod splits;
 mod statements;
+mod webhooks;
 
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::problem::{self, CODES};
+use crate::webhooks::Monitors;
 use axum::Router;
 use axum::routing::{get, post};
 use command::REPLAYED_HEADER;
@@ -35,6 +41,7 @@ use utoipa::openapi::{HeaderBuilder, ObjectBuilder, RefOr, Response, Type};
 
 const SUBMIT: Right = Right::Scope(Scope::Submit);
 const FUND: Right = Right::Scope(Scope::Fund);
+const ADMINISTER: Right = Right::Scope(Scope::Administer);
 const READ: Right = Right::Scope(Scope::ReadAll);
 
 /// The method, path and right of every route.
@@ -60,12 +67,19 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/holds/{id}/decrease", SUBMIT),
     ("POST", "/v1/holds/{id}/extend", SUBMIT),
     ("POST", "/v1/splits", SUBMIT),
+    ("POST", "/v1/splits/{id}/refund", SUBMIT),
+    ("POST", "/v1/batches", SUBMIT),
     ("POST", "/v1/exchanges", SUBMIT),
     ("POST", "/v1/schedules", SUBMIT),
     ("POST", "/v1/schedules/{id}/cancel", SUBMIT),
     ("POST", "/v1/payment-requests", SUBMIT),
     ("POST", "/v1/payment-requests/{id}/pay", SUBMIT),
     ("POST", "/v1/payment-requests/{id}/cancel", SUBMIT),
+    ("POST", "/v1/freezes", ADMINISTER),
+    ("POST", "/v1/freezes/{id}/lift", ADMINISTER),
+    ("POST", "/v1/chargebacks", ADMINISTER),
+    ("GET", "/v1/actions/{id}", ADMINISTER),
+    ("POST", "/v1/webhooks/{name}/replay", ADMINISTER),
     // Repeated dry runs would find any balance.
     ("POST", "/v1/dry-runs/payments", READ),
     ("POST", "/v1/dry-runs/splits", READ),
@@ -84,13 +98,18 @@ pub(crate) const ROUTES: Routes = &[
     ("GET", "/v1/schedules", READ),
     ("GET", "/v1/schedules/{id}", READ),
     ("GET", "/v1/payment-requests/{id}", READ),
+    ("GET", "/v1/events", READ),
+    ("GET", "/v1/webhooks", READ),
+    ("GET", "/v1/webhooks/{name}/deliveries", READ),
+    ("GET", "/v1/webhooks/{name}/parked", READ),
     // Whoever got `outcome_unknown` must be able to resolve it.
     ("GET", "/v1/transactions/{id}", Right::Public),
 ];
 
 /// The state of the handlers.
 struct Api {
-    manager: Manager,
+    manager: Arc<Manager>,
+    webhooks: Monitors,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
     monitor: monitoring::Monitor,
@@ -130,9 +149,14 @@ impl Manager {
     }
 }
 
-pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -> Router {
+pub(crate) fn router(
+    manager: Arc<Manager>,
+    webhooks: Monitors,
+    gate: Arc<Gate>,
+    limiter: Arc<Limiter>,
+) -> Router {
     let (monitor, commands) = Default::default();
-    let api = Arc::new(Api { manager, gate, limiter, monitor, commands });
+    let api = Arc::new(Api { manager, webhooks, gate, limiter, monitor, commands });
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))
@@ -157,6 +181,17 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         .route("/v1/holds/{id}/decrease", post(holds::decrease))
         .route("/v1/holds/{id}/extend", post(holds::extend))
         .route("/v1/splits", post(splits::create))
+        .route("/v1/splits/{id}/refund", post(splits::refund))
+        .route("/v1/batches", post(batches::create))
+        .route("/v1/freezes", post(actions::freeze))
+        .route("/v1/freezes/{id}/lift", post(actions::lift))
+        .route("/v1/chargebacks", post(actions::chargeback))
+        .route("/v1/actions/{id}", get(actions::get))
+        .route("/v1/events", get(events::list))
+        .route("/v1/webhooks", get(webhooks::list))
+        .route("/v1/webhooks/{name}/deliveries", get(webhooks::deliveries))
+        .route("/v1/webhooks/{name}/parked", get(webhooks::parked))
+        .route("/v1/webhooks/{name}/replay", post(webhooks::replay))
         .route("/v1/exchanges", post(exchanges::create))
         .route("/v1/schedules", post(schedules::create).get(schedules::find))
         .route("/v1/schedules/{id}", get(schedules::get))
@@ -188,10 +223,12 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
     ),
     tags(
         (name = "customers", description = "Customers, their balances and their statements."),
-        (name = "payments", description = "Top-ups, payments, splits, exchanges, refunds and withdrawals."),
+        (name = "payments", description = "Top-ups, payments, splits, batches, exchanges, refunds and withdrawals."),
         (name = "holds", description = "Money that is held now and paid later."),
         (name = "schedules", description = "One-off payments and standing orders that the ledger makes."),
         (name = "payment requests", description = "Invoices that expire and can be paid once."),
+        (name = "actions", description = "Freezes and chargebacks, which may need a second officer."),
+        (name = "events", description = "What has happened, and its delivery to webhooks."),
         (name = "dry runs", description = "The fee and the outcome that a request would have. A refusal \
             is the same problem as for the request itself."),
         (name = "monitoring", description = "Health probes and metrics."),
@@ -202,6 +239,9 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         payee_names::set, payee_names::erase, payee_names::get,
         payments::top_up, payments::withdraw, payments::pay, payments::refund, payments::get,
         payments::find, splits::create, exchanges::create, statements::outcome,
+        splits::refund, batches::create,
+        actions::freeze, actions::lift, actions::chargeback, actions::get,
+        events::list, webhooks::list, webhooks::deliveries, webhooks::parked, webhooks::replay,
         holds::place, holds::capture, holds::release, holds::get, holds::find,
         holds::increase, holds::decrease, holds::extend,
         schedules::create, schedules::cancel, schedules::get, schedules::find,
@@ -210,7 +250,7 @@ pub(crate) fn router(manager: Manager, gate: Arc<Gate>, limiter: Arc<Limiter>) -
         dry_runs::payment, dry_runs::split, dry_runs::hold, dry_runs::refund, dry_runs::exchange,
         monitoring::live, monitoring::ready, monitoring::metrics,
     ),
-    components(schemas(kanjo_api::TokenRef))
+    components(schemas(kanjo_api::TokenRef, kinds::MovementKind))
 )]
 struct Annotations;
 
@@ -225,7 +265,7 @@ fn document() -> Document {
         }
         if let Some(post) = &mut item.post {
             add_statuses(post, &[408, 413, 415, 422]);
-            if !path.starts_with(dry_runs::PATH_PREFIX) {
+            if !path.starts_with(dry_runs::PATH_PREFIX) && !path.starts_with("/v1/webhooks/") {
                 document_idempotency(post);
             }
         }

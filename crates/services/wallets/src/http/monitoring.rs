@@ -3,6 +3,7 @@
 use super::Api;
 use super::command::REPLAYED_HEADER;
 use crate::manager::Manager;
+use crate::webhooks::Monitors;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -120,6 +121,27 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let count = api.blocking(|manager| manager.snapshot().map_or(0, |it| it.keys.len())).await;
     keys.set(i64::try_from(count).unwrap_or(i64::MAX));
     registry.register("signing_keys", "Keys that are open; more than 1 during a rotation", keys);
+    register_webhooks(&mut registry, &api.webhooks);
     kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
     metrics_response(&registry)
+}
+
+fn register_webhooks(registry: &mut Registry, monitors: &Monitors) {
+    type ByName<T> = Family<[(&'static str, String); 1], T>;
+    let [delivered, failures] = [(); 2].map(|()| ByName::<Counter>::default());
+    let [failing, pending, parked] = [(); 3].map(|()| ByName::<Gauge>::default());
+    for (name, (_, monitor)) in monitors.lock().iter() {
+        let (labels, it) = ([("webhook", name.clone())], monitor.progress());
+        delivered.get_or_create(&labels).inc_by(it.delivered);
+        failures.get_or_create(&labels).inc_by(it.delivery_failures);
+        failing.get_or_create(&labels).set(it.problem.is_some().into());
+        pending.get_or_create(&labels).set(it.pending.cast_signed());
+        parked.get_or_create(&labels).set(it.parked.cast_signed());
+    }
+    let registry = registry.sub_registry_with_prefix("webhook");
+    registry.register("delivered", "Events that were delivered", delivered);
+    registry.register("failures", "Attempts that failed", failures);
+    registry.register("failing", "1 while something waits for a retry, or it has stopped", failing);
+    registry.register("pending", "Events that were read and are not delivered", pending);
+    registry.register("parked", "Events that kept failing and wait for a replay", parked);
 }

@@ -9,7 +9,7 @@
 //!   it. A repeat does not undo that later request.
 //! - Nothing on the ledger lets anyone test a guess at a name.
 
-use super::command::Command;
+use super::command::{Command, RequestBody};
 use super::customers::CustomerPath;
 use super::fields::NoFields;
 use super::{Api, unexpected};
@@ -68,6 +68,8 @@ impl Name {
         AttributeOpening::generate(PAYEE_NAME, &self.0).map_err(problem::signing_unavailable)
     }
 }
+
+impl RequestBody for NewPayeeName {}
 
 /// The name that payers see before they pay a customer.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

@@ -60,7 +60,7 @@ pub(super) struct PaymentRequest {
     id: PaymentRequestId,
     /// Its status. It stays `paid` after a refund or reversal, which `payment` shows.
     #[schema(value_type = schema::PaymentRequestStatus)]
-    status: PaymentRequestStatus,
+    pub status: PaymentRequestStatus,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
@@ -77,7 +77,7 @@ pub(super) struct PaymentRequest {
     #[serde(flatten)]
     label: Label,
     /// The payment, if there is one and it concerns one of the manager's wallets.
-    payment: Option<PaymentDetails>,
+    pub payment: Option<PaymentDetails>,
 }
 
 /// The path of a payment request.
@@ -107,7 +107,7 @@ impl Manager {
     }
 
     /// Describes a request as it is now.
-    fn current_request(&self, id: PaymentRequestId) -> Result<Option<PaymentRequest>> {
+    pub(super) fn current_request(&self, id: PaymentRequestId) -> Result<Option<PaymentRequest>> {
         let Some(view) = problem::optional(self.client.payment_request(id))? else {
             return Ok(None);
         };
@@ -121,7 +121,7 @@ impl Manager {
             expires_ms: view.expires_ms,
             reference: view.reference,
             label: self.own_label(view.label),
-            payment: view.payment.map_or(Ok(None), |payment| self.details(payment))?,
+            payment: view.payment.map_or(Ok(None), |payment| self.details(payment.into()))?,
         }))
     }
 

@@ -7,28 +7,33 @@
 
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
+use super::kinds::{MovementKind, TOP_UP_REFERENCE, WITHDRAWAL_REFERENCE};
 use super::lists::{ListParameters, Step, timeline};
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
-use crate::parties::{Party, PartyKind};
+use crate::parties::{Address, Party, PartyKind};
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::journal::{JournalEntry, PaymentView};
-use kanjo_api::payments::{PaymentStatus, PaymentStepKind};
+use kanjo_api::payments::{MovementView, PaymentStatus};
 use kanjo_api::{TokenRef, TransactionView, schema};
+use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
 use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::RowKey;
 use kanjo_types::transaction::{InterbankTransfer, Refund};
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
+
+/// Maximum number of a node's pages that are read to find the first match of a list.
+const PAGES_MAX: usize = 8;
 
 labelled_request! {
     /// A payment to make.
@@ -83,15 +88,13 @@ labelled_request! {
 
 /// A movement of money that is final. Its label includes that of the hold, payment request or
 /// payment in `item`.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub(super) struct Payment {
     /// The id, as statements and events have it.
     #[schema(value_type = schema::PaymentId)]
-    id: PaymentId,
-    /// `payment`, `capture`, `refund`, `split`, `schedule`, or `bundle` in an exchange. A top-up is
-    /// an `issue` and a withdrawal a `redeem` if the manager issues the token.
-    #[schema(value_type = schema::PostingKind)]
-    kind: PostingKind,
+    pub id: PaymentId,
+    /// What it is.
+    kind: MovementKind,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
@@ -103,9 +106,9 @@ pub(super) struct Payment {
     payee_token: Option<String>,
     /// The amount, without any fee.
     amount: Decimal,
-    /// The payer; null for an `issue`.
+    /// The payer; null if the money was issued, or came from no single wallet.
     from: Option<Party>,
-    /// The payee; null for a `redeem`.
+    /// The payee; null if the money was redeemed, or went to no single wallet.
     to: Option<Party>,
     /// The reference, or empty.
     reference: String,
@@ -122,7 +125,7 @@ pub(super) struct Payment {
 }
 
 /// A payment with its present status and its timeline.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, ToSchema)]
 pub(super) struct PaymentDetails {
     #[serde(flatten)]
     payment: Payment,
@@ -145,13 +148,21 @@ pub(super) struct PaymentDetails {
     is_complete: bool,
 }
 
-/// A page of payments, newest first.
+/// A page of movements.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct PaymentList {
-    /// The payments. A page can be short or empty although more follow.
+    /// The movements. A page can be short or empty although more follow.
     payments: Vec<PaymentDetails>,
     /// Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
     next_cursor: Option<String>,
+}
+
+/// The filter on the kind.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct KindParameter {
+    /// What the movements are; by default anything but a `fee`, which is a member of its payment.
+    kind: Option<MovementKind>,
 }
 
 impl Manager {
@@ -198,6 +209,7 @@ impl Manager {
             }
             _ => return Err(unexpected(receipt)),
         };
+        let kind = self.kind_of(kind, sides, &reference, false)?;
         let [from, to] = sides.map(|side| side.map(|it| self.party_of(it)).transpose());
         let token = self.token_of(token)?;
         Ok(Payment {
@@ -259,7 +271,7 @@ impl Manager {
             }
             let payment = Payment {
                 id: PaymentId { transaction, posting: debit.posting },
-                kind: debit.kind,
+                kind: self.kind_of(debit.kind, wallets, &debit.reference, debit.item.is_some())?,
                 token: debit.symbol.clone(),
                 payer_token: self.symbol_of(payer_token)?,
                 payee_token: self.symbol_of(payee_token)?,
@@ -277,32 +289,34 @@ impl Manager {
         Ok(payments)
     }
 
-    /// Describes a node's view of a payment, unless it concerns none of the manager's wallets.
-    pub(super) fn details(&self, mut view: PaymentView) -> Result<Option<PaymentDetails>> {
-        let from = self.party_of(view.from)?;
-        let to = self.party_of(view.to)?;
-        if from.is_external() && to.is_external() {
+    /// Describes a node's view of a movement, unless it concerns none of the manager's wallets.
+    pub(super) fn details(&self, mut view: MovementView) -> Result<Option<PaymentDetails>> {
+        let sides = [view.from, view.to];
+        let [from, to] = sides.map(|side| side.map(|it| self.party_of(it)).transpose());
+        let (from, to) = (from?, to?);
+        if from.iter().chain(&to).all(Party::is_external) {
             return Ok(None);
         }
         // The manager reads both legs of a payment to another bank, but only the second is its own.
-        if let Some(token) = view.payer_token.take_if(|_| to.is_external()) {
-            (view.payee_token, view.symbol) = (Some(view.token), self.token_of(token)?.symbol);
+        if let Some(token) = view.payer_token.take_if(|_| to.iter().all(Party::is_external)) {
+            view.payee_token = Some(std::mem::replace(&mut view.token, token));
             view.id.posting += 1;
         }
-        let decimal = |amount| Decimal::new(amount, view.decimals);
+        let token = self.token_of(view.token)?;
+        let decimal = |amount| Decimal::new(amount, token.decimals);
         let payment = Payment {
             id: view.id,
-            kind: view.kind,
-            token: view.symbol,
+            kind: self.kind_of(view.kind, sides, &view.reference, view.item.is_some())?,
+            token: token.symbol.clone(),
             payer_token: self.symbol_of(view.payer_token)?,
             payee_token: self.symbol_of(view.payee_token)?,
             amount: decimal(view.amount),
-            from: Some(from),
-            to: Some(to),
+            from,
+            to,
             reference: view.reference,
             item: view.item,
             label: self.own_label(view.label),
-            transaction_id: view.transaction_id,
+            transaction_id: view.id.transaction,
             height: view.height,
         };
         Ok(Some(PaymentDetails {
@@ -313,56 +327,81 @@ impl Manager {
             fee: decimal(view.fee),
             refunded: decimal(view.refunded),
             reversed: decimal(view.reversed),
-            timeline: timeline(view.timeline, view.decimals),
+            timeline: timeline(view.timeline, token.decimals),
             is_complete: view.is_complete,
         }))
     }
 
     /// Returns whether a payment failed that the manager did not ask for. Anyone can record such a
     /// payment that names a customer's wallet.
-    fn is_foreign_failure(&self, view: &PaymentView) -> Result<bool> {
+    fn is_foreign_failure(&self, view: &MovementView) -> Result<bool> {
         if view.failure.is_none() {
             return Ok(false);
         }
-        let is_foreign_payer = self.party_of(view.from)?.is_external();
+        let is_own = |wallet: Option<_>| -> Result<bool> {
+            let party = wallet.map_or(Ok(None), |it| self.find(Address::Wallet(it)))?;
+            Ok(party.is_some_and(|it| !it.is_external()))
+        };
         // The ledger runs a schedule, which only the owner of the paying wallet can have made.
         if view.kind == PostingKind::Schedule {
-            return Ok(is_foreign_payer);
+            return Ok(!is_own(view.from)?);
         }
-        if is_foreign_payer && self.party_of(view.to)?.is_external() {
+        if !is_own(view.from)? && !is_own(view.to)? {
             return Ok(true);
         }
-        let recorded = self.client.transaction(view.transaction_id).map_err(problem::of_query)?;
+        let recorded = self.client.transaction(view.id.transaction).map_err(problem::of_query)?;
         Ok(recorded.transaction.body.author != self.user)
     }
 
-    /// Describes the payment, refund, top-up or withdrawal with this id as it is now.
-    fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
-        if let Some(view) = problem::optional(self.client.payment(id))? {
-            return if self.is_foreign_failure(&view)? { Ok(None) } else { self.details(view) };
+    /// Describes the movement with this id as it is now.
+    pub(super) fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
+        match problem::optional(self.client.movement(id))? {
+            Some(view) if !self.is_foreign_failure(&view)? => self.details(view),
+            _ => Ok(None),
         }
-        // What remains is an issue or a redemption, which is neither refunded nor reversed.
-        let found = self.payments_in(id.transaction, |entry| entry.posting == id.posting)?.pop();
-        Ok(found.map(|(payment, JournalEntry { time_ms, decimals, transaction_id, .. })| {
-            let zero = Decimal::new(Amount::ZERO, decimals);
-            let amount = payment.amount.clone();
-            PaymentDetails {
-                payment,
-                status: PaymentStatus::Paid,
-                failure: None,
-                time_ms,
-                fee: zero.clone(),
-                refunded: zero.clone(),
-                reversed: zero,
-                timeline: vec![Step {
-                    kind: PaymentStepKind::Paid,
-                    amount,
-                    time_ms,
-                    transaction_id,
-                }],
-                is_complete: true,
+    }
+
+    /// Returns a node's view of a payment that was made. Between banks, the ledger refunds and
+    /// reverses its first leg, which is the payee's.
+    pub(super) fn paid(&self, id: PaymentId) -> Result<Option<PaymentView>> {
+        let mut paid = problem::optional(self.client.payment(id))?;
+        let mut id = id;
+        if paid.as_ref().is_some_and(|it| it.failure.is_none() && it.payee_token.is_some()) {
+            id.posting = id.posting.saturating_sub(1);
+            paid = problem::optional(self.client.payment(id))?;
+        }
+        // A node must not be able to substitute another payment.
+        Ok(paid.filter(|it| it.failure.is_none()).map(|it| PaymentView { id, ..it }))
+    }
+
+    fn movements(
+        &self,
+        parameters: ListParameters,
+        kind: Option<MovementKind>,
+    ) -> Result<PaymentList> {
+        let mut query = self.list_query(parameters)?;
+        let posting_kind = kind.and_then(|it| match it {
+            MovementKind::Posting(kind) => Some(kind),
+            MovementKind::TopUp | MovementKind::Withdrawal => None,
+        });
+        let mut payments = Vec::new();
+        for _ in 0..PAGES_MAX {
+            let page = self.client.movements(&query, posting_kind).map_err(problem::of_query)?;
+            for view in page.movements {
+                let is_foreign_label = query.external_id.is_some()
+                    && view.failure.is_some()
+                    && view.label.as_ref().is_none_or(|it| it.namespace != self.user);
+                if !is_foreign_label && !self.is_foreign_failure(&view)? {
+                    let details = self.details(view)?;
+                    payments.extend(details.filter(|it| kind.is_none_or(|k| k == it.payment.kind)));
+                }
             }
-        }))
+            query.cursor = page.next_cursor;
+            if query.cursor.is_none() || !payments.is_empty() {
+                break;
+            }
+        }
+        Ok(PaymentList { payments, next_cursor: query.cursor })
     }
 }
 
@@ -386,6 +425,14 @@ pub(super) fn plan_payment(
     let token = token.id;
     let from = payer.wallet;
     let to = payee.wallet;
+    let kind = manager.kind_of(PostingKind::Payment, [from, to].map(Some), &reference, false)?;
+    if kind != MovementKind::Posting(PostingKind::Payment) {
+        let detail = format!(
+            "With the treasury, the reference {reference:?} is reserved. Use /v1/{reference}s, or \
+             another reference."
+        );
+        return Err(ApiError::bad_request(detail, "reference"));
+    }
     let payee_token = request.payee_token.as_ref().map(|it| manager.token(it)).transpose();
     let operation = match payee_token
         .map_err(|it| it.field("payee_token"))?
@@ -410,21 +457,27 @@ pub(super) fn plan_payment(
 #[utoipa::path(post, path = "/v1/top-ups", tag = "payments", operation_id = "create_top_up",
     request_body = Funding, responses((status = 200, description = "The top-up.", body = Payment)))]
 pub(super) async fn top_up(command: Command<Funding>) -> Result<Response> {
-    let plan = |manager: &Manager, _, request: Funding| {
-        let to = manager.customer(&request.customer, "customer")?.1.wallet;
-        let token = manager.token(&request.token)?;
-        let amount = request.amount.units(&token)?;
-        let token = token.id;
-        let from = manager.treasury;
-        let operation = match manager.issues(token)? {
-            true => Operation::Issue { token, to, amount },
-            false => {
-                Operation::Transfer { token, from, to, amount, reference: "top-up".to_owned() }
-            }
-        };
-        Ok(request.label().around(operation, None))
+    command.run(plan_top_up, Manager::payment_of).await
+}
+
+pub(super) fn plan_top_up(
+    manager: &Manager,
+    rights: Rights,
+    request: Funding,
+) -> Result<Vec<Operation>> {
+    rights.require_fund("customer")?;
+    let to = manager.customer(&request.customer, "customer")?.1.wallet;
+    let token = manager.token(&request.token)?;
+    let amount = request.amount.units(&token)?;
+    let token = token.id;
+    let from = manager.treasury;
+    let operation = match manager.issues(token)? {
+        true => Operation::Issue { token, to, amount },
+        false => {
+            Operation::Transfer { token, from, to, amount, reference: TOP_UP_REFERENCE.into() }
+        }
     };
-    command.run(plan, Manager::payment_of).await
+    Ok(request.label().around(operation, None))
 }
 
 /// Takes money out of a customer's wallet. The manager redeems it if it holds the token's issuer
@@ -432,22 +485,27 @@ pub(super) async fn top_up(command: Command<Funding>) -> Result<Response> {
 #[utoipa::path(post, path = "/v1/withdrawals", tag = "payments", operation_id = "create_withdrawal",
     request_body = Funding, responses((status = 200, description = "The withdrawal.", body = Payment)))]
 pub(super) async fn withdraw(command: Command<Funding>) -> Result<Response> {
-    let plan = |manager: &Manager, _, request: Funding| {
-        let (customer, Party { wallet: from, .. }) =
-            manager.customer(&request.customer, "customer")?;
-        let token = manager.token(&request.token)?;
-        let amount = request.amount.units(&token)?;
-        let token = token.id;
-        let to = manager.treasury;
-        let operation = match manager.issues(token)? {
-            true => Operation::Redeem { token, from, amount },
-            false => {
-                Operation::Transfer { token, from, to, amount, reference: "withdrawal".to_owned() }
-            }
-        };
-        Ok(request.label().around(operation, Some(customer)))
+    command.run(plan_withdrawal, Manager::payment_of).await
+}
+
+pub(super) fn plan_withdrawal(
+    manager: &Manager,
+    rights: Rights,
+    request: Funding,
+) -> Result<Vec<Operation>> {
+    rights.require_fund("customer")?;
+    let (customer, Party { wallet: from, .. }) = manager.customer(&request.customer, "customer")?;
+    let token = manager.token(&request.token)?;
+    let amount = request.amount.units(&token)?;
+    let token = token.id;
+    let to = manager.treasury;
+    let operation = match manager.issues(token)? {
+        true => Operation::Redeem { token, from, amount },
+        false => {
+            Operation::Transfer { token, from, to, amount, reference: WITHDRAWAL_REFERENCE.into() }
+        }
     };
-    command.run(plan, Manager::payment_of).await
+    Ok(request.label().around(operation, Some(customer)))
 }
 
 /// Returns all or part of a payment to its payer. The refunds of a payment never exceed it.
@@ -462,27 +520,41 @@ pub(super) fn plan_refund(
     rights: Rights,
     request: NewRefund,
 ) -> Result<Vec<Operation>> {
-    let mut payment = request.payment;
-    let unknown = || problem::unknown("payment", "payment");
-    let failure = |result| problem::certain_failure(result, "payment");
     // The ledger checks the token and both wallets against the evidence, so they need no proof.
-    let mut paid = problem::optional(manager.client.payment(payment))?;
-    // The ledger refunds a payment between banks by its first leg, which is the payee's.
-    if paid.as_ref().is_some_and(|it| it.failure.is_none() && it.payee_token.is_some()) {
-        payment.posting = payment.posting.saturating_sub(1);
-        paid = problem::optional(manager.client.payment(payment))?;
-    }
-    let Some(paid) = paid.filter(|it| it.failure.is_none() && it.kind.is_payment()) else {
-        let other = manager.current_payment(payment)?;
-        return Err(other.map_or_else(unknown, |_| failure(ResultCode::NotRefundable)));
+    let Some(paid) = manager.paid(request.payment)?.filter(|it| it.kind.is_payment()) else {
+        return Err(match manager.current_payment(request.payment)? {
+            Some(_) => problem::certain_failure(ResultCode::NotRefundable, "payment"),
+            None => problem::unknown_value("payment", "payment", &request.payment.to_string()),
+        });
     };
+    let label = request.label();
+    refund_of(manager, rights, paid, request.amount, request.reference, label)
+}
+
+/// Returns the operations that refund `amount` of a payment, or else all that is left of it.
+pub(super) fn refund_of(
+    manager: &Manager,
+    rights: Rights,
+    paid: PaymentView,
+    amount: Option<Decimal>,
+    reference: String,
+    label: Label,
+) -> Result<Vec<Operation>> {
+    let failure = |result| problem::certain_failure(result, "payment");
+    // A refund would undo a top-up or a withdrawal only where the treasury has paid it.
+    let sides = [paid.from, paid.to].map(Some);
+    if manager.kind_of(paid.kind, sides, &paid.reference, paid.item.is_some())?
+        != MovementKind::Posting(paid.kind)
+    {
+        return Err(failure(ResultCode::NotRefundable));
+    }
     let payee = manager.party_of(paid.to)?;
     match payee.kind {
         PartyKind::Customer => {}
         PartyKind::Treasury => rights.require_fund("payment")?,
         PartyKind::External => return Err(failure(ResultCode::NotWalletOwner)),
     }
-    let amount = match &request.amount {
+    let amount = match &amount {
         Some(amount) => amount.units(&manager.token_of(paid.token)?)?,
         None if paid.refundable != Amount::ZERO => paid.refundable,
         None if paid.refunded < paid.amount => {
@@ -496,15 +568,14 @@ pub(super) fn plan_refund(
     let token = paid.token;
     let from = paid.to;
     let to = paid.from;
-    let label = request.label();
-    let reference = request.reference;
+    let payment = paid.id;
     let refund =
         Operation::Refund(Refund { payment, token, from, to, amount, reference, evidence });
     Ok(label.around(refund, payee.customer))
 }
 
-/// Returns a payment, capture, refund, top-up or withdrawal, with its status and timeline. The id
-/// of a payment or hold that failed is that of its transaction, followed by `-0`.
+/// Returns a movement of any kind, with its status and timeline. The id of a payment or hold that
+/// failed is that of its transaction, followed by `-0`.
 #[utoipa::path(get, path = "/v1/payments/{id}", tag = "payments", operation_id = "get_payment",
     params(("id" = schema::PaymentId, Path, description = "The payment's id.")),
     responses((status = 200, description = "The payment.", body = PaymentDetails)))]
@@ -518,41 +589,20 @@ pub(super) async fn get(
     .await
 }
 
-/// Lists payments and captures, newest first. A page may be short or empty; continue with its
-/// `next_cursor`. Payments and holds that failed are listed only with the status `failed`.
+/// Lists all movements of money, newest first. A page may be short or empty; continue with its
+/// `next_cursor`. Those that failed are listed only with the status `failed`.
 ///
-/// The external id of a hold, split, exchange or payment request finds its payments. Without other
-/// filters, an external id also finds a refund, top-up or withdrawal.
+/// An external id finds the movements of its request, oldest first, and then their refunds and
+/// reversals. If no request with that id has succeeded, it finds those that were declined.
 #[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
-    params(ListParameters), responses((status = 200, description = "A page of payments.", body = PaymentList), (status = 422)))]
+    params(ListParameters, KindParameter),
+    responses((status = 200, description = "A page of movements.", body = PaymentList), (status = 422)))]
 pub(super) async fn find(
     State(api): State<Arc<Api>>,
     Query(parameters): Query<ListParameters>,
+    Query(KindParameter { kind }): Query<KindParameter>,
 ) -> Result<Json<PaymentList>> {
-    api.blocking(move |manager| {
-        let external_id = parameters.only_external_id();
-        let is_search = parameters.has_external_id();
-        let page =
-            manager.client.payments(&manager.list_query(parameters)?).map_err(problem::of_query)?;
-        let mut payments = Vec::new();
-        for view in page.payments {
-            let is_foreign_label = is_search
-                && view.failure.is_some()
-                && view.label.as_ref().is_none_or(|it| it.namespace != manager.user);
-            if !is_foreign_label && !manager.is_foreign_failure(&view)? {
-                payments.extend(manager.details(view)?);
-            }
-        }
-        if let Some(external_id) = external_id.filter(|_| payments.is_empty())
-            && let Some((transaction, operation)) = manager.labelled_operation(&external_id)?
-            && let Some((other, _)) =
-                manager.payments_in(transaction, |it| it.operation == operation)?.pop()
-        {
-            payments.extend(manager.current_payment(other.id)?);
-        }
-        Ok(Json(PaymentList { payments, next_cursor: page.next_cursor }))
-    })
-    .await
+    api.blocking(move |manager| manager.movements(parameters, kind).map(Json)).await
 }
 
 impl Manager {
@@ -562,13 +612,10 @@ impl Manager {
         external_id: &str,
     ) -> Result<Option<(TransactionId, u32)>> {
         let key = RowKey::external_id(LabelKind::Payment, external_id, self.user);
-        let view = problem::optional(self.client.record(Table::ExternalIds, key))?;
-        Ok(view.and_then(|view| match view.record {
-            Record::ExternalId(record) => match record.subject {
-                LabelSubject::Payment { transaction, operation } => Some((transaction, operation)),
-                _ => None,
-            },
-            _ => None,
+        let record = self.client.external_id(key).map_err(problem::of_query)?;
+        Ok(record.and_then(|record| match record.subject {
+            LabelSubject::Payment { transaction, operation } => Some((transaction, operation)),
+            LabelSubject::User(_) | LabelSubject::Wallet(_) => None,
         }))
     }
 }

@@ -300,6 +300,17 @@ impl Manager {
         self.schedule(*self.row_written(receipt, as_schedule)?)?.ok_or_else(unknown)
     }
 
+    /// Describes a schedule as a transaction left it.
+    pub(super) fn schedule_in(
+        &self,
+        transaction: TransactionId,
+        id: ScheduleId,
+    ) -> Result<Option<Schedule>> {
+        let rows = self.client.transaction(transaction).map_err(problem::of_query)?.rows;
+        let record = rows.into_iter().filter_map(as_schedule).find(|it| it.id == id);
+        record.map_or(Ok(None), |record| self.schedule(*record))
+    }
+
     /// Returns the newest version of a schedule.
     fn schedule_row(&self, id: ScheduleId) -> Result<Option<RecordView>> {
         problem::optional(self.client.record(Table::Schedules, RowKey::item(id.0)))

@@ -1,8 +1,9 @@
 //! Splits: one payment that is divided among several payees, all or nothing.
 
+use super::batches::Batch;
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
-use super::payments::Payment;
+use super::payments::{Payment, refund_of};
 use super::unexpected;
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -13,9 +14,11 @@ use axum::response::Response;
 use kanjo_api::{TokenRef, schema};
 use kanjo_client::ProvenToken;
 use kanjo_custody::{Kind, Outlay};
+use kanjo_http::extract::Path;
+use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Condition;
 use kanjo_types::split::{PARTS_MAX, Portion, SplitPart};
-use kanjo_types::{Amount, Operation, Refusal, TransactionId, transaction};
+use kanjo_types::{Amount, Operation, PaymentId, Refusal, ResultCode, TransactionId, transaction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -39,6 +42,16 @@ labelled_request! {
         /// The payees. A part that comes to zero is left out.
         #[schema(min_items = 1, max_items = 64)]
         parts: Vec<Part>,
+        /// A reference of at most 64 bytes, which all sides see.
+        #[serde(default)]
+        #[schema(max_length = 64)]
+        reference: String,
+    }
+}
+
+labelled_request! {
+    /// The refund of all that is left of a split. The first refund gets the external id.
+    struct SplitRefund {
         /// A reference of at most 64 bytes, which all sides see.
         #[serde(default)]
         #[schema(max_length = 64)]
@@ -77,6 +90,9 @@ pub(super) struct Share {
 /// A split that is final.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Split {
+    /// The split's id, which is that of its first payment.
+    #[schema(value_type = schema::PaymentId)]
+    id: PaymentId,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
@@ -128,6 +144,7 @@ impl Manager {
         let first = debits.first().ok_or_else(|| unexpected(receipt))?;
         let total = debits.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
         Ok(Split {
+            id: PaymentId { transaction: receipt.id, posting: first.posting },
             token: first.symbol.clone(),
             amount: Decimal::new(total.ok_or_else(|| unexpected(receipt))?, first.decimals),
             payments,
@@ -177,4 +194,41 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     request_body = NewSplit, responses((status = 200, description = "The split.", body = Split)))]
 pub(super) async fn create(command: Command<NewSplit>) -> Result<Response> {
     command.run(plan_split, Manager::split_of).await
+}
+
+/// Refunds all that is left of every part of a split, all or nothing. Customers or the treasury
+/// (scope `fund`) must have received them.
+#[utoipa::path(post, path = "/v1/splits/{id}/refund", tag = "payments", operation_id = "refund_split",
+    params(("id" = schema::PaymentId, Path, description = "The id of the split, or of any of its payments.")),
+    request_body = Option<SplitRefund>,
+    responses((status = 200, description = "The refunds.", body = Batch)))]
+pub(super) async fn refund(
+    Path(id): Path<PaymentId>,
+    command: Command<SplitRefund>,
+) -> Result<Response> {
+    let plan = move |manager: &Manager, rights, request: SplitRefund| {
+        let unknown = || problem::unknown_value("split", "id", &id.to_string());
+        let part =
+            manager.paid(id)?.filter(|it| it.kind == PostingKind::Split).ok_or_else(unknown)?;
+        if manager.party_of(part.from)?.is_external() {
+            return Err(unknown());
+        }
+        let (mut label, mut plans) = (request.label(), Vec::new());
+        for (payment, _) in
+            manager.payments_in(id.transaction, |it| it.operation == part.operation)?
+        {
+            let paid = manager.paid(payment.id)?.ok_or_else(unknown)?;
+            if paid.refundable > Amount::ZERO {
+                let label = Label { external_id: label.external_id.take(), ..label.clone() };
+                let refund =
+                    refund_of(manager, rights, paid, None, request.reference.clone(), label);
+                plans.push(refund.map_err(|it| it.field("id"))?.into());
+            }
+        }
+        if plans.is_empty() {
+            return Err(problem::certain_failure(ResultCode::RefundExceedsPayment, "id"));
+        }
+        Plan::join(plans, "id")
+    };
+    command.run(plan, Manager::batch_of).await
 }

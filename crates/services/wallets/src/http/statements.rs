@@ -3,6 +3,8 @@
 use super::Api;
 use super::customers::CustomerPath;
 use super::fields::{Decimal, Label, SignedDecimal};
+use super::kinds::MovementKind;
+use crate::manager::Manager;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
@@ -14,7 +16,7 @@ use kanjo_api::journal::{
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
-use kanjo_types::journal::{PostingKind, Side};
+use kanjo_types::journal::Side;
 use kanjo_types::{PaymentId, ResultCode, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -64,9 +66,8 @@ pub(super) struct Entry {
     value_date: String,
     /// The time of the block, in milliseconds since 1970-01-01 UTC.
     time_ms: u64,
-    /// The rule that moved the money.
-    #[schema(value_type = schema::PostingKind)]
-    kind: PostingKind,
+    /// What moved the money.
+    kind: MovementKind,
     /// `balance`, or `reserved` for held money.
     account: AccountKind,
     /// `debit` if money left the account, `credit` if it arrived.
@@ -155,13 +156,20 @@ pub(super) struct Outcome {
     time_ms: u64,
 }
 
-fn in_decimals(statement: journal::Statement) -> Statement {
+fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<Statement> {
     let decimal = |amount| Decimal::new(amount, statement.decimals);
     let signed = |amount| SignedDecimal::new(amount, statement.decimals);
-    let entry = |entry: JournalEntry| Entry {
+    let kind = |it: &JournalEntry| {
+        let sides = match it.direction {
+            Side::Debit => [it.wallet, it.counterparty_wallet()],
+            Side::Credit => [it.counterparty_wallet(), it.wallet],
+        };
+        manager.kind_of(it.kind, sides, &it.reference, it.item.is_some())
+    };
+    let entry = |kind, entry: JournalEntry| Entry {
         value_date: entry.value_date,
         time_ms: entry.time_ms,
-        kind: entry.kind,
+        kind,
         account: entry.account,
         direction: entry.direction,
         amount: decimal(entry.amount),
@@ -177,7 +185,10 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         label_unavailable: entry.label_unavailable,
         transaction_id: entry.transaction_id,
     };
-    Statement {
+    let entries = |all: Vec<JournalEntry>| -> Result<Vec<Entry>> {
+        all.into_iter().map(|it| Ok(entry(kind(&it)?, it))).collect()
+    };
+    Ok(Statement {
         opening_balance: signed(statement.opening_balance),
         opening_held: decimal(statement.opening_reserved),
         opening_available: signed(statement.opening_available),
@@ -186,14 +197,14 @@ fn in_decimals(statement: journal::Statement) -> Statement {
         closing_balance: signed(statement.closing_balance),
         closing_held: decimal(statement.closing_reserved),
         closing_available: signed(statement.closing_available),
-        entries: statement.entries.into_iter().map(entry).collect(),
-        hold_entries: statement.hold_entries.into_iter().map(entry).collect(),
+        entries: entries(statement.entries)?,
+        hold_entries: entries(statement.hold_entries)?,
         token: statement.symbol,
         time_zone: statement.time_zone,
         by: statement.by,
         is_final: statement.is_final,
         next_cursor: statement.next_cursor,
-    }
+    })
 }
 
 /// Returns the statement of a customer, or with the name `treasury` that of the manager.
@@ -221,7 +232,9 @@ pub(super) async fn statement(
             // A stranger's payment must not pass for one that the application has labelled.
             entry.label.take_if(|label| label.namespace != manager.user);
         }
-        let Some(Format::Csv) = format else { return Ok(Json(in_decimals(page)).into_response()) };
+        let Some(Format::Csv) = format else {
+            return Ok(Json(in_decimals(manager, page)?).into_response());
+        };
         let csv = page.to_csv(&page.zone().map_err(invalid)?);
         Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], csv).into_response())
     })
