@@ -3,7 +3,8 @@
 set -euo pipefail
 
 manager=${KANJO_WALLETS:-http://127.0.0.1:8490}
-key=$(cat "${1:-kanjo-dev}/wallets/api.key")
+data=${1:-kanjo-dev}
+key=$(cat "$data/wallets/api.key")
 run=$$-$RANDOM # External ids and idempotency keys must be new in each run.
 alice=C-$run shop=M-$run
 
@@ -13,8 +14,8 @@ post() { get "$1" --retry 3 -H "Idempotency-Key: $2-$run" -H 'Content-Type: appl
 yen() { echo '{"from": "'$alice'", "to": "'$shop'", "token": "JPY", "amount": "'"$1"'"}'; }
 
 post customers alice '{"external_id": "'$alice'", "category": "customer"}' >/dev/null
-till=$(post customers shop '{"external_id": "'$shop'", "category": "merchant"}' | jq -r .wallet)
-post top-ups top-up '{"customer": "'$alice'", "token": "JPY", "amount": "5000"}' >/dev/null
+post customers shop '{"external_id": "'$shop'", "category": "merchant"}' >/dev/null
+first=$(post top-ups top-up '{"customer": "'$alice'", "token": "JPY", "amount": "5000"}' | jq .height)
 
 for _ in 1 2; do order=$(post payments order-1 "$(yen 1200)" | jq -r .id); done # Pays once.
 post payments order-2 "$(yen 9999)" 2>/dev/null | jq -r '"declined: \(.code)"' || true
@@ -27,12 +28,13 @@ get "customers/$alice/balances" | jq -r '.balances[] | "balance: \(.available) \
 get "customers/$alice/statement?token=JPY" |
     jq -r '.entries[] | "\(.kind) \(.direction) \(.amount) \(.balance)"'
 
-# `kanjo events` normally runs as a service. Here it delivers the shop's three payment events.
+# The manager delivers the events of this run's payments to a webhook.
 state=$(mktemp -d)
-trap 'kill $(jobs -p) 2>/dev/null; rm -r "$state"' EXIT
-kanjo events secret --secret-file "$state/secret" >/dev/null
+webhook() { kanjo wallets-manager webhook "run-$run" --data "$data/wallets" --json "$@"; }
+trap 'webhook --remove >/dev/null; kill $(jobs -p) 2>/dev/null; rm -r "$state"' EXIT
+mkfifo "$state/secret"
 exec 3< <(python3 "$(dirname "$0")/webhook.py" "$state/secret" 3)
 read -r url <&3
-kanjo events --webhook "$url" --wallet "$till" --type 'payment.*' \
-    --secret-file "$state/secret" --cursor-file "$state/cursor" >/dev/null &
+webhook --url "$url" --after "$first" --type payment.succeeded,payment.refunded |
+    jq -r .secret >"$state/secret"
 cat <&3

@@ -86,6 +86,8 @@ get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
     get_each("/users/{id}", id=user["id"])
     get("/v1/payments", external_id="order-1", namespace=user["id"])
+for movement in get("/v1/movements")["movements"]:
+    get("/v1/movements/{id}", id=movement["id"])
 for hold in get("/v1/holds")["holds"]:
     get("/v1/holds/{id}", id=hold["id"])
 for row in get("/v1/records/{table}", table="payment_requests", of="GBP")["records"]:

@@ -14,7 +14,7 @@ RULES = [
     (".*", "cursor|after"),
     # A pattern cannot bound a number: that of a token or posting has 32 bits.
     (".*", "token|from_token|payee_token|payment"),
-    ("get_token|list_holders|get_payment|prove_token", "id"),
+    ("get_token|list_holders|get_payment|get_movement|refund_split|prove_token", "id"),
     # The start of a range must precede its end, and a range has either dates or times.
     ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),
     # A term has 64 bits, a range of heights is not empty, and a list of heights has no start.
@@ -30,9 +30,9 @@ RULES = [
     # The form of a key depends on its table, and only some tables are listed.
     ("get_record|list_record.*|prove_record|prove_ranges", "table|key|of|id"),
     # The namespace has a default only for a credential with one user.
-    ("find_payments|find_holds", "namespace"),
+    ("find_payments|find_movements|find_holds", "namespace"),
     # Some statuses are only those of holds or of payments, and amounts have 128 bits.
-    ("find_payments|find_holds", "status|min_amount|max_amount"),
+    ("find_payments|find_movements|find_holds", "status|min_amount|max_amount"),
     # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
     ("submit", ".*"),
     # A dry run takes only some operations, under the same rules, and its author must exist.
@@ -48,6 +48,12 @@ RULES = [
     # An exchange has two wallets, two tokens, and amounts as above.
     ("(create|dry_run)_exchange", "to|(pays|receives)[.](token|amount)"),
     ("(create|dry_run)_hold", "tolerance"),
+    # An item of a batch has one member, which follows the rules of its own route.
+    ("create_batch", "items.*"),
+    # A freeze ends in the future, and the manager must hold the role.
+    ("create_freeze|lift_freeze|create_chargeback", "until_ms|id"),
+    # An event id has numbers of 64 and 32 bits.
+    ("replay_parked_events", "event"),
     # The bounds of a period depend on its unit, and some fields need a period or exclude one.
     ("create_schedule", "count|milliseconds|times|time_zone|first_ms|on_insufficient_funds"),
     ("find_schedules", "customer"),

@@ -250,8 +250,10 @@ fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
     assert_includes(&found[0], &sums);
     let steps = found[0]["timeline"].as_array().unwrap().iter().map(|it| &it["kind"]);
     assert_eq!(json!(Vec::from_iter(steps)), json!(["held", "captured", "refunded", "reversed"]));
-    for query in ["customer=shop&token=EUR&min_amount=30", "status=reversed", "token=EUR"] {
-        assert_eq!(app.get(&format!("payments?{query}")).ok()["payments"], found, "{query}");
+    assert_eq!(super::each(&found, "kind"), json!(["capture", "refund", "reversal"]));
+    for query in ["customer=shop&token=EUR&min_amount=30", "status=reversed", "kind=capture"] {
+        let listed = app.get(&format!("payments?{query}")).ok()["payments"].take();
+        assert_eq!(listed, json!([found[0]]), "{query}");
     }
     assert_includes(&app.get("holds?customer=alice&status=reversed").ok()["holds"][0], &sums);
     let failed = app.get("payments?customer=alice&status=failed").ok()["payments"][0].take();

@@ -1,7 +1,9 @@
 //! The Wallets Manager, as an application with nothing but an HTTP client sees it.
 
 mod api;
+mod events;
 mod limits;
+mod movements;
 mod payments;
 mod processes;
 mod rotation;
@@ -93,7 +95,7 @@ impl App {
         .ok()?;
         let (status, is_replayed) =
             (response.status().as_u16(), response.headers().contains_key("idempotent-replayed"));
-        if status != 200 && path.starts_with("/v1/") {
+        if status >= 300 && path.starts_with("/v1/") {
             assert_eq!(response.headers()["content-type"], "application/problem+json");
         }
         Some(Reply { status, is_replayed, text: response.body_mut().read_to_string().ok()? })
@@ -222,8 +224,9 @@ fn with(mut body: Value, field: &str, value: impl Into<Value>) -> Value {
 fn the_curl_example_runs() {
     let dev = DevLedger::start(&[]);
     let mut example = dev.command(checkout("examples/curl/prepaid.sh"));
-    let expected = "declined: insufficient_funds\nbalance: 2500 JPY\nissue credit 5000 5000\n\
+    let expected = "declined: insufficient_funds\nbalance: 2500 JPY\ntop_up credit 5000 5000\n\
         payment debit 1200 3800\ncapture debit 1500 2300\nrefund credit 200 2500\n\
-        webhook: payment credit 1200 JPY\nwebhook: capture credit 1500 JPY\nwebhook: refund debit 200 JPY\n";
+        webhook: payment.succeeded payment 1200 JPY\nwebhook: payment.succeeded capture 1500 JPY\n\
+        webhook: payment.refunded refund 200 JPY\n";
     assert_eq!(output(example.env("KANJO_WALLETS", App::of(&dev).url)), expected);
 }

@@ -1,0 +1,191 @@
+//! The list of all movements, duplicates, batches, and the actions that need a second officer.
+
+use super::processes::Bank;
+use super::{App, assert_includes, each, funding, kanjo, split, start, with, yen};
+use serde_json::{Value, json};
+
+fn order(body: Value, number: &str) -> Value {
+    with(body, "external_id", number)
+}
+
+fn kinds(app: &App, query: &str) -> Value {
+    each(&app.get(&format!("payments?{query}")).ok()["payments"], "kind")
+}
+
+fn assert_every_filter_finds_what_matches(app: &App) {
+    let top_up = app.post("top-ups", "", order(funding("50"), "bank-1")).id();
+    let payment = app.post("payments", "", order(yen("10"), "order-1")).id();
+    app.post("refunds", "", json!({ "payment": payment, "amount": "4" })).ok();
+    app.post("withdrawals", "", order(funding("7"), "out-1")).ok();
+    app.post("payments", "", order(yen("9000"), "order-2")).is(422, "insufficient_funds");
+    app.post("withdrawals", "", order(funding("9000"), "out-2")).is(422, "insufficient_funds");
+    app.post("refunds", "", json!({ "payment": top_up })).is(422, "not_refundable");
+    for (query, expected) in [
+        ("customer=alice", json!(["withdrawal", "refund", "payment", "top_up", "top_up"])),
+        ("customer=shop&token=JPY", json!(["refund", "payment"])),
+        ("kind=top_up&customer=alice&token=JPY&max_amount=50", json!(["top_up"])),
+        ("kind=payment", json!(["payment"])),
+        ("external_id=bank-1&customer=alice&token=JPY&status=paid", json!(["top_up"])),
+        ("external_id=bank-1&customer=shop", json!([])),
+        ("external_id=out-1&kind=withdrawal", json!(["withdrawal"])),
+        ("external_id=order-1", json!(["payment", "refund"])),
+        ("external_id=order-1&kind=refund&customer=shop", json!(["refund"])),
+        ("external_id=order-2", json!(["payment"])),
+        ("external_id=out-2&customer=alice", json!(["withdrawal"])),
+        ("external_id=order-2&status=paid", json!([])),
+        ("external_id=never", json!([])),
+        ("status=failed&customer=alice", json!(["withdrawal", "payment"])),
+    ] {
+        assert_eq!(kinds(app, query), expected, "{query}");
+    }
+    let statement = app.get("customers/alice/statement?token=JPY").ok();
+    let booked = json!(["top_up", "top_up", "payment", "refund", "withdrawal"]);
+    assert_eq!(each(&statement["entries"], "kind"), booked);
+    app.get("payments?kind=issue").is(400, "bad_request");
+    let disguised = with(with(yen("1"), "to", "treasury"), "reference", "withdrawal");
+    app.post("payments", "", disguised).is(400, "bad_request");
+}
+
+#[test]
+fn movements_are_listed_alike_whether_the_manager_issues_or_has_a_treasury() {
+    assert_every_filter_finds_what_matches(&start().1);
+    let bank = Bank::create(None);
+    let (_process, app) = bank.serve("a", &bank.dev.api);
+    app.open_accounts();
+    assert_every_filter_finds_what_matches(&app);
+}
+
+#[test]
+fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
+    let (dev, app) = start();
+    let hold = app.post("holds", "", order(yen("100"), "hold")).id();
+    let payment = app.post("payments", "", yen("100")).id();
+    let requests = [
+        (format!("holds/{hold}/capture"), order(json!({}), "capture")),
+        ("refunds".to_owned(), order(json!({ "payment": payment }), "refund")),
+        ("payments".to_owned(), order(yen("600"), "order")),
+        ("withdrawals".to_owned(), order(funding("300"), "out")),
+    ];
+    let firsts = requests.clone().map(|(path, body)| app.post(&path, "", body).ok());
+    for limit in ["--remove", "--daily-max JPY=1"] {
+        kanjo(&dev, &format!("wallets-manager limit dev --data kanjo-dev/wallets {limit}"));
+        for ((path, body), first) in requests.iter().zip(&firsts) {
+            let again = app.post(path, "", body.clone());
+            again.is(422, "external_id_taken");
+            let named = json!({ "duplicate_of": first["transaction_id"], "field": "external_id" });
+            assert_includes(&again.json(), &named);
+        }
+    }
+    let twin = app.post("customers", "", json!({ "external_id": "alice" })).json();
+    assert_eq!(twin["duplicate_of"], app.get("customers/alice").ok()["id"]);
+    assert_eq!(kinds(&app, "status=failed"), json!([]));
+    let of_node = kanjo_apps::get(&format!("{}/v1/events?limit=100", dev.api)).unwrap();
+    for events in [of_node, app.get("events?limit=100").ok()] {
+        assert!(!events.to_string().contains("declined"), "{events}");
+    }
+    let shop = firsts[2]["to"]["wallet"].as_str().unwrap();
+    let pay =
+        format!("--home kanjo-dev/home pay operator {shop} 1 --token JPY --external-id order");
+    let printed = dev.command("kanjo").args(pay.split(' ')).output().unwrap().stderr;
+    let printed = String::from_utf8(printed).unwrap();
+    assert!(printed.contains(firsts[2]["transaction_id"].as_str().unwrap()), "{printed}");
+}
+
+#[test]
+fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
+    let (dev, app) = start();
+    let back = |amount| with(with(yen(amount), "from", "shop"), "to", "alice");
+    let parts = json!([{ "to": "treasury", "amount": "30" }, { "to": "shop", "remainder": true }]);
+    let batch = |last: &str| {
+        json!({ "items": [
+            { "top_up": order(funding("500"), "in") },
+            { "split": order(split(Some("1500"), parts.clone()), "sale") },
+            { "payment": order(back(last), "change") },
+        ] })
+    };
+    let failed = app.post("batches", "", batch("1471"));
+    failed.is(422, "insufficient_funds");
+    assert_eq!(
+        (&failed.json()["field"], app.balance("alice")),
+        (&json!("items[2]"), json!("1000"))
+    );
+    assert_eq!(app.post("batches", "", batch("0")).json()["field"], "items[2].payment.amount");
+    let till = app.with_key(&dev, &dev.data().join("wallets"), "till", "submit");
+    till.post("batches", "", batch("70")).is(403, "forbidden");
+    kanjo(&dev, "wallets-manager limit dev --data kanjo-dev/wallets --daily-max JPY=3069");
+    app.post("batches", "", batch("70")).is(403, "signing_limit");
+    kanjo(&dev, "wallets-manager limit dev --data kanjo-dev/wallets --remove");
+
+    let made = app.post("batches", "once", batch("70"));
+    assert_eq!(app.post("batches", "once", batch("70")), made.replayed());
+    let payments = made.ok()["payments"].take();
+    assert_eq!(each(&payments, "external_id"), json!(["in", "sale", "sale", "change"]));
+    assert_eq!(app.post("batches", "", batch("70")).json()["field"], "items[0].top_up.external_id");
+    for items in [json!([]), json!([{}]), json!([{ "payment": yen("1"), "top_up": funding("1") }])]
+    {
+        app.post("batches", "", json!({ "items": items })).is(400, "bad_request");
+    }
+
+    let refund = format!("splits/{}/refund", payments[1]["id"].as_str().unwrap());
+    app.post("refunds", "", json!({ "payment": payments[1]["id"], "amount": "10" })).ok();
+    app.post(&refund, "", json!({})).is(422, "insufficient_funds");
+    assert_eq!(app.balance("alice"), "80");
+    app.post("top-ups", "", with(funding("70"), "customer", "shop")).ok();
+    till.post(&refund, "", json!({})).is(403, "forbidden");
+    let refunds = app.post(&refund, "", order(json!({}), "return")).ok()["payments"].take();
+    assert_eq!(each(&refunds, "amount"), json!(["20", "1470"]));
+    app.post(&refund, "", order(json!({}), "return")).is(422, "external_id_taken");
+    app.post(&refund, "", json!({})).is(422, "refund_exceeds_payment");
+    assert_eq!([app.balance("alice"), app.balance("shop")], ["1570", "0"]);
+}
+
+#[test]
+fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
+    let bank = Bank::create(None);
+    let (dev, (_process, shop)) = (&bank.dev, bank.serve("a", &bank.dev.api));
+    let app = shop.with_key(dev, &dev.dir.path().join("a"), "clerk", "administer,read-all");
+    shop.open_accounts();
+    let token = "token create USD --name Dollar --decimals 2 --issuer operator";
+    kanjo(dev, &format!("{token} --freezable --reversible 7d --fee-bp 100 --fee-to manager"));
+    kanjo(dev, "token issue USD manager 100");
+    let dollars = |body| with(body, "token", "USD");
+    shop.post("top-ups", "", dollars(funding("100"))).ok();
+    let payment = shop.post("payments", "", dollars(yen("12.50"))).id();
+    let freeze = json!({ "customer": "alice", "token": "USD", "reason": "FRAUD" });
+    let chargeback = json!({ "payment": payment, "amount": "2.50", "reason": "FRAUD" });
+    shop.post("freezes", "", freeze.clone()).is(403, "forbidden");
+    app.post("freezes", "", freeze.clone()).is(422, "not_holder");
+    kanjo(dev, "token role set USD freezer=manager,operator:2");
+    kanjo(dev, "token role set USD reverser=manager");
+    assert_includes(
+        &app.post("chargebacks", "", chargeback.clone()).ok(),
+        &json!({ "status": "done" }),
+    );
+    kanjo(dev, "token role set USD reverser=manager,operator:2");
+
+    let propose = |path: &str, body: Value| {
+        let proposed = app.post(path, path, body.clone());
+        assert_eq!((proposed.status, &proposed.json()["status"]), (202, &json!("proposed")));
+        let id = proposed.json()["id"].as_str().unwrap().to_owned();
+        move |app: &App, path: &str| {
+            kanjo(dev, &format!("action approve {id} --as operator"));
+            assert_eq!(app.get(&format!("actions/{id}")).ok()["status"], "done");
+            assert_eq!(app.post(path, path, body), proposed.replayed());
+            id
+        }
+    };
+    let pay = || shop.post("payments", "", dollars(yen("1")));
+    let approve = propose("freezes", freeze);
+    pay().ok();
+    let lift = format!("freezes/{}/lift", approve(&app, "freezes"));
+    let approve = propose(&lift, json!({ "reason": "CLEARED" }));
+    assert_eq!(pay().status, 422);
+    approve(&app, &lift);
+    pay().ok();
+    let reversed = || shop.get(&format!("payments/{payment}")).ok()["reversed"].take();
+    let approve = propose("chargebacks", chargeback);
+    assert_eq!(reversed(), "2.50");
+    approve(&app, "chargebacks");
+    assert_eq!(reversed(), "5.00");
+    assert_eq!(kinds(&app, "kind=fee&customer=treasury"), json!(["fee", "fee", "fee"]));
+}
