@@ -173,13 +173,16 @@ pub struct AddressBook {
     pub users: BTreeMap<String, UserId>,
     /// Wallets by name.
     pub wallets: BTreeMap<String, WalletId>,
+    /// The treasury of the first Wallets Manager that was set up from this home directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub treasury: Option<WalletId>,
 }
 
 impl AddressBook {
     /// Returns an empty address book.
     pub fn new(chain: ChainId) -> Self {
         let (users, wallets) = (BTreeMap::new(), BTreeMap::new());
-        Self { version: BOOK_VERSION, chain, users, wallets }
+        Self { version: BOOK_VERSION, chain, users, wallets, treasury: None }
     }
 
     /// Names the users of a genesis, and their first wallets.

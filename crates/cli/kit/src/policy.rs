@@ -44,6 +44,10 @@ pub struct PolicyArgs {
     /// How the fee treats contracts. Payments between contracts are always free. Default: refuse.
     #[arg(long, value_name = "MODE", value_enum)]
     fee_contracts: Option<ContractFeeArg>,
+    /// Treasury of a Wallets Manager, whose top-ups and withdrawals have no fee, or "none".
+    /// Default: that of the manager which was set up from this home directory.
+    #[arg(long, value_name = "WALLET")]
+    fee_treasury: Option<String>,
     /// Require wallets to be approved before they can receive the token.
     #[arg(long)]
     allow_list: bool,
@@ -244,6 +248,7 @@ impl PolicyArgs {
             && self.fee_bp.is_none()
             && self.fee_to.is_none()
             && self.fee_contracts.is_none()
+            && self.fee_treasury.is_none()
         {
             return Ok(base);
         }
@@ -263,7 +268,12 @@ impl PolicyArgs {
             Some(ContractFeeArg::Refuse) => ContractFeePolicy::Refuse,
             None => base.map(|base| base.contracts).unwrap_or_default(),
         };
-        Ok(Some(Fee { flat, basis_points, receiver, contracts }))
+        let treasury = match self.fee_treasury.as_deref() {
+            Some("none") => None,
+            Some(wallet) => Some(session.book.wallet(wallet)?),
+            None => base.map_or(session.book.treasury, |base| base.treasury),
+        };
+        Ok(Some(Fee { flat, basis_points, receiver, contracts, treasury }))
     }
 }
 
@@ -350,6 +360,8 @@ pub fn policy_lines(
             ContractFeePolicy::Deduct => "the fee is deducted from what contracts pay out",
             ContractFeePolicy::Refuse => "contracts cannot be paid, because of the fee",
         }));
+        let treasury = fee.treasury.map(wallet);
+        lines.extend(treasury.map(|it| format!("top-ups and withdrawals by {it} have no fee")));
     }
     if policy.allow_list {
         lines.push("wallets must be approved before they receive".to_owned());

@@ -101,13 +101,23 @@ pub struct Fee {
     /// How the fee treats contracts.
     #[serde(default)]
     pub contracts: ContractFeePolicy,
+    /// The wallet from which customers are topped up, and to which they withdraw. A transfer from
+    /// or to it has no fee if its owner is the author of the transaction.
+    #[serde(default)]
+    pub treasury: Option<WalletId>,
 }
 
 impl Fee {
     /// Returns a fee that refuses contracts.
     #[must_use]
     pub fn new(flat: Amount, basis_points: u16, receiver: WalletId) -> Self {
-        Self { flat, basis_points, receiver, contracts: ContractFeePolicy::default() }
+        Self {
+            flat,
+            basis_points,
+            receiver,
+            contracts: ContractFeePolicy::default(),
+            treasury: None,
+        }
     }
 
     /// Returns the fee for paying `amount`, `flat + ⌊amount × basis_points / 10,000⌋`, or `None` on
@@ -317,7 +327,8 @@ impl Policy {
     /// - a higher supply cap, or its removal;
     /// - newly enabled freezing, seizure, allow-list, credit, floors or limits per user;
     /// - a new reversal rule, a longer window or a stricter [`ClawbackPolicy`];
-    /// - a higher fee, whoever receives it, or a stricter [`ContractFeePolicy`];
+    /// - a higher fee, whoever receives it, a stricter [`ContractFeePolicy`], or the end of a
+    ///   [treasury](Fee::treasury)'s exemption;
     /// - a lower limit for any class;
     /// - a higher maximum rate of interest;
     /// - a different notice period, or different amendments.
@@ -344,15 +355,16 @@ impl Policy {
                 || lower(new.max_payment, old.max_payment)
                 || lower(new.max_day, old.max_day)
         });
+        let fees = self.fee.zip(other.fee);
+        let ends_exemption =
+            |(new, old): (Fee, Fee)| old.treasury.is_some() && new.treasury != old.treasury;
         let checks = [
             ("supply_cap", lower(other.supply_cap, self.supply_cap)),
             ("freezable", newly(self.freezable, other.freezable)),
             ("reversal", reversal),
             ("fee", flat > old_flat || points > old_points),
-            (
-                "fee.contracts",
-                self.fee.zip(other.fee).is_some_and(|(new, old)| new.contracts > old.contracts),
-            ),
+            ("fee.contracts", fees.is_some_and(|(new, old)| new.contracts > old.contracts)),
+            ("fee.treasury", fees.is_some_and(ends_exemption)),
             ("allow_list", newly(self.allow_list, other.allow_list)),
             ("credit", newly(self.credit, other.credit)),
             ("floors", newly(self.floors, other.floors)),
@@ -438,6 +450,10 @@ mod tests {
             ..Policy::default()
         };
         let exempt = |fee| Fee { contracts: ContractFeePolicy::Exempt, ..fee };
+        let treasury = |byte| Policy {
+            fee: fee(1, 0).fee.map(|fee| Fee { treasury: Some(WalletId([byte; 16])), ..fee }),
+            ..Policy::default()
+        };
         let cap = |cap| Policy { supply_cap: Some(Amount(cap)), ..Policy::default() };
         let classes = |classes| Policy { classes, ..Policy::default() };
         let stricter = [
@@ -454,6 +470,8 @@ mod tests {
                 Policy { fee: fee(1, 0).fee.map(exempt), ..plain.clone() },
                 "fee.contracts",
             ),
+            (fee(1, 0), treasury(2), "fee.treasury"),
+            (treasury(3), treasury(2), "fee.treasury"),
             (Policy { allow_list: true, ..plain.clone() }, plain.clone(), "allow_list"),
             (classes(vec![limits(4)]), classes(vec![limits(5)]), "classes"),
             (classes(vec![limits(4), limits(1)]), classes(vec![limits(4)]), "classes"),
@@ -472,6 +490,7 @@ mod tests {
         }
         assert_eq!(cap(5).stricter_than(&plain), None);
         assert_eq!(plain.stricter_than(&fee(1, 1)), None);
+        assert_eq!(treasury(2).stricter_than(&fee(1, 0)), None);
         assert_eq!(fee(1, 8).stricter_than(&fee(1, 9)), None);
         assert_eq!(classes(vec![limits(6)]).stricter_than(&classes(vec![limits(5)])), None);
     }

@@ -183,7 +183,8 @@ pub fn pay_with(
     let signers = args.date.signers(ctx, &session, &token, vec![author], sign, mode)?;
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = mode.send(ctx, &session, &signers, operations, sign)? else { return Ok(()) };
-    let fee = fee(&token, from, amount);
+    let is_top_up = token.policy.fee.is_some_and(|it| it.treasury == Some(from)) && other.is_none();
+    let fee = fee(&token, from, amount).filter(|_| !is_top_up);
     let json = json!({
         "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount": amount,
         "fee": fee, "payee_token": payee_token, "value_date": args.date.value_date, "sent": sent,

@@ -10,6 +10,7 @@
 
 pub(crate) mod commit;
 pub(crate) mod cost;
+mod duplicate;
 mod key_change;
 pub(crate) mod log_budget;
 pub(crate) mod money;

@@ -19,7 +19,7 @@ use crate::ops::bridge::relay::{claim_refund, relay_batch};
 use crate::ops::contract::address::stage_keyless_user;
 use crate::ops::governance::approval::stage_grant;
 use crate::ops::governance::membership::check_governors_or_operator;
-use crate::ops::money::supply::check_fee_receiver;
+use crate::ops::money::supply::check_fee_wallets;
 use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
@@ -277,7 +277,7 @@ fn list_guest(
     if !suits_guest(charter) || grants.iter().any(|grant| grant.role == Role::Issuer) {
         return Err(ResultCode::PolicyForbids);
     }
-    check_fee_receiver(tx, charter)?;
+    check_fee_wallets(tx, charter)?;
     let issuer = escrow_owner(tx.chain(), bridge.chain_id, bridge.contract);
     let token = tx.stage_new_token(description, issuer, charter)?;
     for grant in grants {

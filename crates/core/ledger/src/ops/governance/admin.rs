@@ -10,7 +10,7 @@ use crate::ops::money::claim::{cancel_claim, open_claim};
 use crate::ops::money::hold::release_to_cover;
 use crate::ops::money::reversal::clawback::Clawback;
 use crate::ops::money::reversal::{ProvenPostings, make_good, reinstate, reverse};
-use crate::ops::money::supply::check_fee_receiver;
+use crate::ops::money::supply::check_fee_wallets;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::transaction::money::Movement;
@@ -54,7 +54,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
             check_wallet(tx, *wallet, ResultCode::UnknownWallet)?;
             tx.check_not_zone_wallet(*wallet)
         }
-        AdminAction::SetPolicy { policy, .. } => check_fee_receiver(tx, policy),
+        AdminAction::SetPolicy { policy, .. } => check_fee_wallets(tx, policy),
         AdminAction::SetRole { grant, .. } => tx.check_holders(grant),
         AdminAction::Seize { from, to, .. } | AdminAction::Book { from, to, .. } => {
             check_wallet(tx, *from, ResultCode::UnknownSourceWallet)?;

@@ -3,16 +3,13 @@
 //! # Invariants
 //! - An external id never changes what it names.
 //! - A label that a sponsor has set is changed only by that sponsor.
-//! - A transaction that repeats an external id fails as a duplicate, whatever else is wrong with
-//!   it. Otherwise an order that emptied a wallet would be declined when it is sent again.
 
 use crate::transaction::{OperationResult, Transaction};
-use crate::work::OPERATION;
+use kanjo_types::UserId;
 use kanjo_types::label::{ExternalIdRecord, Label, LabelRecord, LabelSubject, LabelTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Operation, UserId};
 
 pub(crate) fn set_label(
     tx: &mut Transaction<'_>,
@@ -29,28 +26,6 @@ pub(crate) fn set_label(
         stage_label(tx, tx.author(), holder, subject, label)?;
     }
     label.external_id.map_or(Ok(()), |id| assign_external_id(tx, tx.author(), id, subject))
-}
-
-/// Returns the index of the first label whose external id an earlier transaction has given to
-/// something else. The operations after the one with the index `failed` have not run.
-#[cold]
-pub(crate) fn first_duplicate(
-    tx: &Transaction<'_>,
-    operations: &[Operation],
-    failed: u32,
-) -> Option<u32> {
-    (0..).zip(operations).find_map(|(index, operation)| {
-        let (target, label) = operation.as_label()?;
-        let subject = target.subject(tx.id());
-        let key = RowKey::external_id(subject.kind(), label.external_id?, tx.author());
-        if index > failed {
-            tx.work().add(OPERATION);
-        }
-        let Record::ExternalId(old) = tx.committed().record(Table::ExternalIds, key)? else {
-            return None;
-        };
-        (old.subject != subject).then_some(index)
-    })
 }
 
 /// Stages the label of `holder` or of one of its wallets.

@@ -51,7 +51,7 @@ pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &CreateToken) ->
     }
     tx.check_users_known(&[*issuer])?;
     grants.iter().try_for_each(|grant| tx.check_holders(grant))?;
-    check_fee_receiver(tx, policy)?;
+    check_fee_wallets(tx, policy)?;
     let description = TokenDescription { symbol, name, decimals: *decimals };
     let id = tx.stage_new_token(description, *issuer, policy)?;
     tx.use_quota(tx.author(), Resource::Tokens, 1);
@@ -61,9 +61,11 @@ pub(crate) fn create_token(tx: &mut Transaction<'_>, operation: &CreateToken) ->
     Ok(())
 }
 
-/// Checks that the receiver of a policy's fee exists and is an ordinary wallet.
-pub(crate) fn check_fee_receiver(tx: &Transaction<'_>, policy: &Policy) -> OperationResult {
+/// Checks that the receiver and the treasury of a policy's fee exist and are ordinary wallets.
+pub(crate) fn check_fee_wallets(tx: &Transaction<'_>, policy: &Policy) -> OperationResult {
     let Some(fee) = policy.fee else { return Ok(()) };
-    tx.owner_of(fee.receiver).ok_or(ResultCode::UnknownTargetWallet)?;
-    tx.check_not_zone_wallet(fee.receiver)
+    [fee.receiver].into_iter().chain(fee.treasury).try_for_each(|wallet| {
+        tx.owner_of(wallet).ok_or(ResultCode::UnknownTargetWallet)?;
+        tx.check_not_zone_wallet(wallet)
+    })
 }

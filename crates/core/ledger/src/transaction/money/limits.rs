@@ -6,7 +6,6 @@
 //! payment followed by a false condition would answer "is the balance above x?" for free, and a
 //! bisection would find the balance.
 
-use crate::ops::governance::label::first_duplicate;
 use crate::transaction::money::Actor;
 use crate::transaction::money::balance::day_of;
 use crate::transaction::{OperationResult, Transaction};
@@ -120,7 +119,7 @@ impl Transaction<'_> {
     ) -> Option<(ResultCode, u32)> {
         let deferred = self.deferred_limit.filter(|it| it.has_failed);
         let failure = failure.or(deferred.map(|it| (it.code, it.operation)))?;
-        if let Some(index) = first_duplicate(self, operations, failure.1) {
+        if let Some(index) = self.first_duplicate(operations, failure.1) {
             return Some((ResultCode::ExternalIdTaken, index));
         }
         let Some(hidden) = self.first_with_hidden_funds else { return Some(failure) };

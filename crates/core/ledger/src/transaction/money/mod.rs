@@ -353,6 +353,7 @@ impl Transaction<'_> {
         let Some(payer) = movement.payer_under(rule) else {
             return Ok(if rule == Rule::Held { movement.held_fee } else { FeeCharge::default() });
         };
+        let tariff = tariff.filter(|fee| !self.is_treasury_transfer(movement, fee));
         let fee_for = |amount| self.fee_amount(tariff, payer.home, amount);
         // A part pays the difference of two fees, so that an increased hold pays a flat fee once.
         let amount = match movement.part.as_deref() {
@@ -368,6 +369,18 @@ impl Transaction<'_> {
             None => amount.ok_or(ResultCode::InsufficientFunds)?,
         };
         Ok(FeeCharge { amount, receiver: tariff.map(|fee| fee.receiver) })
+    }
+
+    /// Returns whether a movement is a top-up or a withdrawal: a plain transfer from or to the
+    /// [treasury](Fee::treasury), in a transaction of its owner. Anyone else who pays the treasury
+    /// is buying something, and pays the fee.
+    fn is_treasury_transfer(&self, movement: &Movement, fee: &Fee) -> bool {
+        let Some(treasury) = fee.treasury else { return false };
+        let Posting { kind, item, from, to, .. } = movement.posting;
+        let (Account::Balance(from), Account::Balance(to)) = (from, to) else { return false };
+        (movement.reason, kind, item) == (MoveReason::Transfer, PostingKind::Payment, None)
+            && [from, to].contains(&treasury)
+            && self.owner_of(treasury) == Some(self.author())
     }
 
     /// Returns the fee for a payment, or `None` on overflow. The fee is zero if its receiver is

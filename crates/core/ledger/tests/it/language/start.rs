@@ -192,6 +192,10 @@ impl ScenarioState {
                         self.wallet(receiver),
                     ));
                 }
+                ["treasury", wallet] => {
+                    let treasury = Some(self.wallet(wallet));
+                    policy.fee.as_mut().expect("the fee comes first").treasury = treasury;
+                }
                 ["contracts", rule] => {
                     let rule = serde_json::from_value(rule.into()).unwrap();
                     policy.fee.as_mut().expect("the fee comes first").contracts = rule;

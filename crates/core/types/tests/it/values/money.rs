@@ -61,7 +61,7 @@ pub fn policy() -> Policy {
         supply_cap: Some(Amount(1_000_000_000)),
         freezable: true,
         reversal: Some(ReversalRule { window_ms: 259_200_000, clawback: ClawbackPolicy::Claim }),
-        fee: Some(Fee::new(Amount(3), 25, ids().2)),
+        fee: Some(Fee { treasury: Some(ids().2), ..Fee::new(Amount(3), 25, ids().2) }),
         allow_list: false,
         credit: true,
         floors: true,
