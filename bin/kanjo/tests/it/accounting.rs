@@ -143,7 +143,10 @@ fn a_hold_is_pending_until_its_capture_and_a_balance_names_its_freezes() {
     let reported = fixture.json("statement alice --token EUR --unverified");
     assert_eq!(reported, fixture.json("statement alice --token EUR"));
     assert!(!text.contains("120.00"), "{text}");
-    let proven = ["not booked: hold of 12000", "47000 booked, 20000 held, 27000 available"];
+    let proven = [
+        "not booked: hold of 120.00 EUR",
+        "470.00 EUR booked, 200.00 EUR held, 270.00 EUR available",
+    ];
     assert_prints(&fixture, "proof check s.proof --genesis ledger/genesis.json", &proven);
     assert_prints(&fixture, "wallet history alice", &["0.00 470.00 200.00 270.00", "-30.00"]);
 

@@ -1,6 +1,7 @@
 //! One-line descriptions of labels, external ids, refunds and closures. Texts that users chose are
 //! quoted and escaped, so that they cannot pass for part of the description.
 
+use crate::display::MoneyFormat;
 use crate::utc::Utc;
 use kanjo_types::label::{ExternalIdRecord, LabelRecord, LabelSubject};
 use kanjo_types::record::auxiliary::{ClosureRecord, RefundRecord};
@@ -28,7 +29,11 @@ pub(crate) fn write_external_id(f: &mut Formatter<'_>, id: &ExternalIdRecord) ->
     write!(f, "external id {external_id:?} of user {namespace} names {}", name(*subject))
 }
 
-pub(crate) fn write_refund(f: &mut Formatter<'_>, refund: &RefundRecord) -> fmt::Result {
+pub(crate) fn write_refund(
+    f: &mut Formatter<'_>,
+    refund: &RefundRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let RefundRecord {
         payment,
         token,
@@ -41,13 +46,13 @@ pub(crate) fn write_refund(f: &mut Formatter<'_>, refund: &RefundRecord) -> fmt:
         unrecovered,
         ..
     } = refund;
-    write!(f, "payment {payment} of {paid} of token {token} from {payer} to {payee}: ")?;
-    write!(f, "{refunded} refunded")?;
+    let [paid, refunded] = [paid, refunded].map(|it| money(*token, *it));
+    write!(f, "payment {payment} of {paid} from {payer} to {payee}: {refunded} refunded")?;
     let others = [(reversed, "reversed"), (seized, "seized"), (unrecovered, "not recovered")];
     others
         .iter()
         .filter(|(sum, _)| sum.0 > 0)
-        .try_for_each(|(sum, name)| write!(f, ", {sum} {name}"))
+        .try_for_each(|(sum, name)| write!(f, ", {} {name}", money(*token, **sum)))
 }
 
 pub(crate) fn write_closure(f: &mut Formatter<'_>, closure: &ClosureRecord) -> fmt::Result {

@@ -9,6 +9,7 @@
 //! [`StateJournal`], which has its time and postings, and block times never decrease. No version
 //! can therefore be omitted, changed or moved out of the range.
 
+use crate::display::{BalancesLine, MoneyFormat};
 use crate::error::ProofError;
 use crate::light_client::{LightClient, SignedHeader, VerifiedHeader};
 use crate::proof::{AbsenceProof, StateProof, VersionProof};
@@ -17,7 +18,7 @@ use crate::utc::{TimeRange, Utc};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::journal::{Balances, JournalLine, Side, StateJournal};
 use kanjo_types::record::{RowKey, WalletStateRecord};
-use kanjo_types::{Record, SignedAmount, Table, TokenId, WalletId};
+use kanjo_types::{Record, Table, TokenId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -252,8 +253,9 @@ impl StatementProof {
     }
 }
 
-impl fmt::Display for VerifiedStatement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl VerifiedStatement {
+    /// Writes the statement as text for people.
+    pub(crate) fn write(&self, f: &mut fmt::Formatter<'_>, money: MoneyFormat<'_>) -> fmt::Result {
         let Self { wallet, token, opening, closing, .. } = self;
         let is_whole = self.after.is_none() && self.next.is_none();
         let what =
@@ -263,14 +265,14 @@ impl fmt::Display for VerifiedStatement {
         if let Some(after) = self.after {
             write!(f, "\n  the page starts after version {after}")?;
         }
-        write!(f, "\n  opening balance {}", BalancesLine(*opening))?;
+        write!(f, "\n  opening balance {}", BalancesLine(*opening, *token, money))?;
         // A hold or a release has two lines, between the wallet's own accounts. One is shown.
         let is_internal = |line: &JournalLine| {
             line.counterparty().wallet() == Some(*wallet) && line.counterparty() != line.account()
         };
         let lines = self.lines.iter().filter(|it| it.side == Side::Credit || !is_internal(it));
         for line in lines.clone().take(crate::statement::ROWS_SHOWN_MAX) {
-            let (amount, kind) = (line.posting.amount, line.posting.kind.name());
+            let (amount, kind) = (money(*token, line.posting.amount), line.posting.kind.name());
             let (posting, other) = (&line.posting, line.counterparty());
             write!(f, "\n  {}  ", Utc(line.time_ms))?;
             match line.side {
@@ -284,23 +286,11 @@ impl fmt::Display for VerifiedStatement {
             }
         }
         crate::statement::write_rest(f, lines.count())?;
-        write!(f, "\n  closing balance {}", BalancesLine(*closing))?;
+        write!(f, "\n  closing balance {}", BalancesLine(*closing, *token, money))?;
         match self.next {
             Some(next) => write!(f, "\n  the next page starts after version {next}"),
             None if self.is_final => Ok(()),
             None => write!(f, "\n  the range is not over: later blocks can add entries"),
         }
-    }
-}
-
-/// Displays the booked balance, which includes the held funds, and its two parts.
-struct BalancesLine(Balances);
-
-impl fmt::Display for BalancesLine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Balances { balance, reserved } = self.0;
-        let credit = balance.gain().saturating_add(reserved.0);
-        let booked = SignedAmount::between(balance.loss(), credit);
-        write!(f, "{booked} booked, {reserved} held, {balance} available")
     }
 }

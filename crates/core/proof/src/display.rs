@@ -6,6 +6,7 @@ use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
 use kanjo_types::books::{AccrualRecord, BooksRecord, ClassificationRecord, CloseRecord};
 use kanjo_types::interbank::InterbankRecord;
+use kanjo_types::journal::Balances;
 use kanjo_types::label::LabelSubject;
 use kanjo_types::membership::{MemberStatus, Membership};
 use kanjo_types::money::{
@@ -22,23 +23,35 @@ use kanjo_types::record::auxiliary::{
 use kanjo_types::record::{KeyForm, RowKey, StateExtra, TokenRecord, WalletStateRecord};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::{RowOrigin, RowRecord, relation_of_key};
-use kanjo_types::{Amount, Hash, NettingId, Record, RelationId, Table, TokenId, UserId, WalletId};
+use kanjo_types::{
+    Amount, Hash, NettingId, Record, RelationId, SignedAmount, Table, TokenId, UserId, WalletId,
+};
 use std::fmt::{self, Display, Formatter};
 
+/// Writes an amount with its unit, such as `12.50 USD`. A proof of an amount does not prove the
+/// token's symbol and decimals, so they must come from the genesis or from another proof.
+pub type MoneyFormat<'a> = &'a dyn Fn(TokenId, Amount) -> String;
+
+/// The [`MoneyFormat`] for tokens of which nothing is known.
+pub(crate) fn smallest_units(token: TokenId, amount: Amount) -> String {
+    format!("{amount} smallest units of token {token}")
+}
+
 /// Displays a record on one line.
-pub(crate) struct RecordLine<'a>(pub &'a Record);
+pub(crate) struct RecordLine<'a>(pub &'a Record, pub MoneyFormat<'a>);
 
 impl Display for RecordLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self.0 {
+        let Self(record, money) = *self;
+        match record {
             Record::User(user) => write!(f, "user {}", user.id)?,
             Record::Wallet(wallet) => write!(f, "wallet {} of user {}", wallet.id, wallet.owner)?,
             Record::Token(token) => write_token(f, token)?,
-            Record::WalletState(state) => write_state(f, state)?,
+            Record::WalletState(state) => write_state(f, state, money)?,
             // A transaction record has only one version.
             Record::Transaction(transaction) => return write!(f, "transaction {}", transaction.id),
-            Record::Pending(pending) => write_pending(f, pending)?,
-            Record::PaymentRequest(request) => write_request(f, request)?,
+            Record::Pending(pending) => write_pending(f, pending, money)?,
+            Record::PaymentRequest(request) => write_request(f, request, money)?,
             Record::Books(it) => write_books(f, it)?,
             Record::Category(it) => {
                 let side = it.normal_side.name();
@@ -56,28 +69,28 @@ impl Display for RecordLine<'_> {
                     "token {token}: closed through {through}, trial balance {trial_balance}"
                 )?;
             }
-            Record::Interbank(it) => write_interbank(f, it)?,
+            Record::Interbank(it) => write_interbank(f, it, money)?,
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
-            Record::Schedule(schedule) => write_schedule(f, schedule)?,
+            Record::Schedule(schedule) => write_schedule(f, schedule, money)?,
             Record::Authority(authority) => write_authority(f, authority)?,
-            Record::Action(action) => write_action_record(f, action)?,
-            Record::Terms(terms) => write_terms(f, terms)?,
+            Record::Action(action) => write_action_record(f, action, money)?,
+            Record::Terms(terms) => write_terms(f, terms, money)?,
             Record::Freeze(freeze) => write_freeze(f, freeze)?,
             Record::Reversal(reversal) => write_reversal(f, reversal)?,
-            Record::Claim(claim) => write_claim(f, claim)?,
+            Record::Claim(claim) => write_claim(f, claim, money)?,
             Record::Attribute(attribute) => write_attribute(f, attribute)?,
             // Each epoch has one immutable row, so there is no version to show.
             Record::Membership(membership) => return write_membership(f, membership),
             Record::Relation(relation) => write_relation(f, relation)?,
             Record::Row(row) => write_row(f, row)?,
-            Record::Netting(netting) => write_netting(f, netting)?,
+            Record::Netting(netting) => write_netting(f, netting, money)?,
             Record::NettingAccount(account) => write_netting_account(f, account)?,
-            Record::NettingLimit(limit) => write_netting_limit(f, limit)?,
+            Record::NettingLimit(limit) => write_netting_limit(f, limit, money)?,
             Record::Quota(quota) => write_quota(f, quota)?,
             Record::Suspension(suspension) => write_suspension(f, suspension)?,
             Record::Label(label) => write_label(f, label)?,
             Record::ExternalId(id) => write_external_id(f, id)?,
-            Record::Refund(refund) => write_refund(f, refund)?,
+            Record::Refund(refund) => write_refund(f, refund, money)?,
             Record::Closure(closure) => write_closure(f, closure)?,
             Record::Revocation(it) => {
                 write!(
@@ -91,18 +104,18 @@ impl Display for RecordLine<'_> {
             Record::ZonePacket(packet) => zone::write_packet(f, packet)?,
             Record::ZoneReceipt(receipt) => zone::write_receipt(f, receipt)?,
             Record::ZonePermit(permit) => zone::write_permit(f, permit)?,
-            Record::Binding(binding) => zone::write_binding(f, binding)?,
+            Record::Binding(binding) => zone::write_binding(f, binding, money)?,
             Record::MirrorToken(token) => zone::write_mirror_token(f, token)?,
-            Record::Mirror(mirror) => zone::write_mirror(f, mirror)?,
+            Record::Mirror(mirror) => zone::write_mirror(f, mirror, money)?,
             Record::EvmAccount(it) => evm::write_account(f, it)?,
             Record::EvmCode(it) => evm::write_code(f, it)?,
             Record::EvmStorage(it) => evm::write_storage(f, it)?,
             Record::EvmReceipt(it) => evm::write_receipt(f, it)?,
             Record::Bridge(it) => evm::write_bridge(f, it)?,
-            Record::BridgeToken(it) => evm::write_bridge_token(f, it)?,
+            Record::BridgeToken(it) => evm::write_bridge_token(f, it, money)?,
             Record::BridgeTransfer(it) => evm::write_transfer(f, it)?,
         }
-        write!(f, " (version {})", self.0.version())
+        write!(f, " (version {})", record.version())
     }
 }
 
@@ -117,34 +130,62 @@ fn if_nonzero(amount: Amount) -> Option<Amount> {
 
 // ---- Balances and tokens ----
 
-fn write_state(f: &mut Formatter<'_>, state: &WalletStateRecord) -> fmt::Result {
-    write!(f, "{} of token {} in wallet {}", state.balance, state.token, state.wallet)?;
-    write_extra(f, &state.extra())
+fn write_state(
+    f: &mut Formatter<'_>,
+    state: &WalletStateRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
+    write!(f, "{} in wallet {}", StateLine(state, money), state.wallet)
 }
 
-/// Writes the reserved, overdrawn and claimed amounts of a wallet state.
-pub(crate) fn write_extra(f: &mut Formatter<'_>, extra: &StateExtra) -> fmt::Result {
-    let phrases = [
-        if_nonzero(extra.reserved).map(|amount| format!("{amount} on hold")),
-        if_nonzero(extra.overdraft).map(|amount| format!("{amount} overdrawn")),
-        if_nonzero(extra.claims).map(|amount| format!("{amount} owed in claims")),
-    ];
-    write_phrases(f, &phrases)
+/// Displays the money of a wallet state.
+pub(crate) struct StateLine<'a>(pub &'a WalletStateRecord, pub MoneyFormat<'a>);
+
+impl Display for StateLine<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self(state, money) = *self;
+        let StateExtra { reserved, overdraft, claims, .. } = state.extra();
+        match (reserved, overdraft) {
+            (Amount::ZERO, Amount::ZERO) => f.write_str(&money(state.token, state.balance))?,
+            _ => write!(f, "{}", BalancesLine(Balances::of(state), state.token, money))?,
+        }
+        let claims = if_nonzero(claims).map(|it| money(state.token, it) + " owed in claims");
+        write_phrases(f, &[claims])
+    }
+}
+
+/// Displays the booked balance, which includes the held funds, and its two parts.
+pub(crate) struct BalancesLine<'a>(pub Balances, pub TokenId, pub MoneyFormat<'a>);
+
+impl Display for BalancesLine<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let Self(Balances { balance, reserved }, token, money) = *self;
+        let signed = |amount: SignedAmount| match amount.loss() {
+            0 => money(token, Amount(amount.gain())),
+            loss => format!("-{}", money(token, Amount(loss))),
+        };
+        let booked =
+            SignedAmount::between(balance.loss(), balance.gain().saturating_add(reserved.0));
+        let (booked, held, available) = (signed(booked), money(token, reserved), signed(balance));
+        write!(f, "{booked} booked, {held} held, {available} available")
+    }
 }
 
 fn write_token(f: &mut Formatter<'_>, token: &TokenRecord) -> fmt::Result {
     let (id, symbol) = (token.id, &token.symbol);
-    write!(f, "token {id} {symbol}, issued {}, redeemed {}", token.issued, token.redeemed)?;
+    let money = |amount: Amount| format!("{} {symbol}", amount.to_decimal(token.decimals));
+    let (issued, redeemed) = (money(token.issued), money(token.redeemed));
+    write!(f, "token {id} {symbol}, issued {issued}, redeemed {redeemed}")?;
     let Some(rules) = &token.rules else { return Ok(()) };
     let TokenRules { policy, scheduled_policy, .. } = rules.as_ref();
-    write!(f, ", policy: {}", PolicyLine(policy))?;
+    write!(f, ", policy: {}", PolicyLine(policy, &money))?;
     match scheduled_policy {
         Some(scheduled_policy) => {
             write!(
                 f,
                 "; from {}: {}",
                 Utc(scheduled_policy.from_ms),
-                PolicyLine(&scheduled_policy.policy)
+                PolicyLine(&scheduled_policy.policy, &money)
             )
         }
         None => Ok(()),
@@ -152,11 +193,11 @@ fn write_token(f: &mut Formatter<'_>, token: &TokenRecord) -> fmt::Result {
 }
 
 /// Displays the features that a policy enables.
-struct PolicyLine<'a>(&'a Policy);
+struct PolicyLine<'a>(&'a Policy, &'a dyn Fn(Amount) -> String);
 
 impl Display for PolicyLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let policy = self.0;
+        let Self(policy, money) = *self;
         let when = |holds: bool, phrase: &str| holds.then(|| phrase.to_owned());
         let reversible = policy.reversal.map(|rule| {
             let clawback = match rule.clawback {
@@ -167,17 +208,20 @@ impl Display for PolicyLine<'_> {
             format!("reversible for {} {clawback}", Span(rule.window_ms))
         });
         let fee = policy.fee.map(|fee| {
-            let (flat, points, receiver) = (fee.flat, fee.basis_points, fee.receiver);
+            let (flat, points, receiver) = (money(fee.flat), fee.basis_points, fee.receiver);
             let contracts = match fee.contracts {
                 ContractFeePolicy::Exempt => " (contracts are exempt)",
                 ContractFeePolicy::Deduct => " (deducted from what contracts pay)",
                 ContractFeePolicy::Refuse => "",
             };
-            format!("fee {flat} plus {points} basis points to wallet {receiver}{contracts}")
+            let treasury = fee.treasury.map(|it| format!(" (treasury {it})")).unwrap_or_default();
+            format!(
+                "fee {flat} plus {points} basis points to wallet {receiver}{contracts}{treasury}"
+            )
         });
         let classes = policy.classes.len();
         let phrases = [
-            policy.supply_cap.map(|cap| format!("at most {cap} in circulation")),
+            policy.supply_cap.map(|cap| format!("at most {} in circulation", money(cap))),
             when(policy.freezable, "freezable"),
             reversible,
             when(policy.seizable, "seizable"),
@@ -199,33 +243,31 @@ impl Display for PolicyLine<'_> {
 
 // ---- Pending payments, bundles and schedules ----
 
-fn write_payment(
-    f: &mut Formatter<'_>,
-    amount: Amount,
-    token: TokenId,
-    from: WalletId,
-    to: WalletId,
-) -> fmt::Result {
-    write!(f, "{amount} of token {token} from wallet {from} to wallet {to}")
+fn write_payment(f: &mut Formatter<'_>, amount: &str, from: WalletId, to: WalletId) -> fmt::Result {
+    write!(f, "{amount} from wallet {from} to wallet {to}")
 }
 
-fn write_pending(f: &mut Formatter<'_>, pending: &PendingRecord) -> fmt::Result {
+fn write_pending(
+    f: &mut Formatter<'_>,
+    pending: &PendingRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let PendingRecord { id, token, from, to, amount, .. } = pending;
     write!(f, "hold {id}: ")?;
-    write_payment(f, *amount, *token, *from, *to)?;
-    let members = pending.members.len();
+    write_payment(f, &money(*token, *amount), *from, *to)?;
+    let (members, money) = (pending.members.len(), |amount| money(*token, amount));
     let status = match pending.status {
         PendingStatus::Open => format!("open until {}", Utc(pending.expires_ms)),
-        PendingStatus::Posted(paid) => format!("captured with {paid}"),
+        PendingStatus::Posted(paid) => format!("captured with {}", money(paid)),
         PendingStatus::Voided => "released".to_owned(),
         PendingStatus::Expired => "expired".to_owned(),
     };
     let phrases = [
-        if_nonzero(pending.fee).map(|fee| format!("plus a fee of {fee}")),
-        if_nonzero(pending.tolerance).map(|more| format!("with a tolerance of {more}")),
+        if_nonzero(pending.fee).map(|fee| format!("plus a fee of {}", money(fee))),
+        if_nonzero(pending.tolerance).map(|more| format!("with a tolerance of {}", money(more))),
         if_nonzero(pending.captured)
             .filter(|_| !matches!(pending.status, PendingStatus::Posted(_)))
-            .map(|captured| format!("{captured} captured")),
+            .map(|captured| money(captured) + " captured"),
         (members > 0).then(|| format!("{members} more in its chain")),
         (pending.chain != *id).then(|| format!("in the chain of {}", pending.chain)),
         Some(status),
@@ -247,17 +289,30 @@ fn write_accrual(f: &mut fmt::Formatter<'_>, accrual: &AccrualRecord) -> fmt::Re
     accrual.charged_through.map_or(Ok(()), |date| write!(f, ", charged through {date}"))
 }
 
-fn write_interbank(f: &mut fmt::Formatter<'_>, side: &InterbankRecord) -> fmt::Result {
+fn write_interbank(
+    f: &mut fmt::Formatter<'_>,
+    side: &InterbankRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let InterbankRecord { token, other, terms, sent, received, .. } = side;
     let status = if terms.enabled { "enabled" } else { "disabled" };
-    write!(f, "terms of token {token} for token {other}: {status}, limit {}, ", terms.limit)?;
-    write!(f, "sent {} ({} settled), ", sent.total, sent.settled)?;
-    write!(f, "received {} ({} settled)", received.total, received.settled)
+    let money = |amount| money(*token, amount);
+    write!(
+        f,
+        "terms of token {token} for token {other}: {status}, limit {}, ",
+        money(terms.limit)
+    )?;
+    write!(f, "sent {} ({} settled), ", money(sent.total), money(sent.settled))?;
+    write!(f, "received {} ({} settled)", money(received.total), money(received.settled))
 }
 
-fn write_request(f: &mut Formatter<'_>, request: &PaymentRequestRecord) -> fmt::Result {
+fn write_request(
+    f: &mut Formatter<'_>,
+    request: &PaymentRequestRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let PaymentRequestRecord { id, token, to, amount, .. } = request;
-    write!(f, "payment request {id}: {amount} of token {token} to {to}")?;
+    write!(f, "payment request {id}: {} to {to}", money(*token, *amount))?;
     let status = match request.status {
         PaymentRequestStatus::Open => format!("open until {}", Utc(request.expires_ms)),
         PaymentRequestStatus::Paid => "paid".to_owned(),
@@ -279,10 +334,14 @@ fn write_bundle(f: &mut Formatter<'_>, bundle: &BundleRecord) -> fmt::Result {
     }
 }
 
-fn write_schedule(f: &mut Formatter<'_>, schedule: &ScheduleRecord) -> fmt::Result {
+fn write_schedule(
+    f: &mut Formatter<'_>,
+    schedule: &ScheduleRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let ScheduleRecord { id, token, from, to, amount, first_ms, .. } = schedule;
     write!(f, "scheduled payment {id}: ")?;
-    write_payment(f, *amount, *token, *from, *to)?;
+    write_payment(f, &money(*token, *amount), *from, *to)?;
     match &schedule.every {
         None => write!(f, " at {}", Utc(*first_ms))?,
         Some(Recurrence::Milliseconds(every)) => {
@@ -357,16 +416,17 @@ fn until(time_ms: Option<u64>) -> String {
 }
 
 /// Displays an administrative action.
-struct ActionLine<'a>(&'a AdminAction);
+struct ActionLine<'a>(&'a AdminAction, MoneyFormat<'a>);
 
 impl Display for ActionLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self.0 {
+        let Self(action, money) = *self;
+        match action {
             AdminAction::Issue { token, to, amount } => {
-                write!(f, "issue {amount} of token {token} to wallet {to}")
+                write!(f, "issue {} to wallet {to}", money(*token, *amount))
             }
             AdminAction::Redeem { token, from, amount } => {
-                write!(f, "redeem {amount} of token {token} from wallet {from}")
+                write!(f, "redeem {} from wallet {from}", money(*token, *amount))
             }
             AdminAction::Freeze { token, target, direction, until_ms } => {
                 let (target, payments) = (FreezeTargetLine(*target, *token), payments(*direction));
@@ -395,16 +455,17 @@ impl Display for ActionLine<'_> {
             }
             AdminAction::Book { token, from, to, amount, value_date } => {
                 write!(f, "book ")?;
-                write_payment(f, *amount, *token, *from, *to)?;
+                write_payment(f, &money(*token, *amount), *from, *to)?;
                 value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
             AdminAction::Seize { token, from, to, amount, value_date, .. } => {
                 write!(f, "seize ")?;
-                write_payment(f, *amount, *token, *from, *to)?;
+                write_payment(f, &money(*token, *amount), *from, *to)?;
                 value_date.map_or(Ok(()), |date| write!(f, " with the value date {date}"))
             }
             AdminAction::SetPolicy { token, policy } => {
-                write!(f, "set the policy of token {token} to: {}", PolicyLine(policy))
+                let money = |amount| money(*token, amount);
+                write!(f, "set the policy of token {token} to: {}", PolicyLine(policy, &money))
             }
             AdminAction::SetRole { token, grant } => {
                 let role = RoleLine(Scope::Token(*token), grant.role);
@@ -429,9 +490,13 @@ impl Display for ReasonLine<'_> {
     }
 }
 
-fn write_action_record(f: &mut Formatter<'_>, record: &ActionRecord) -> fmt::Result {
+fn write_action_record(
+    f: &mut Formatter<'_>,
+    record: &ActionRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let ActionRecord { id, action, reason, maker, approved_by, .. } = record;
-    write!(f, "action {id}: {}, for {}", ActionLine(action), ReasonLine(reason))?;
+    write!(f, "action {id}: {}, for {}", ActionLine(action, money), ReasonLine(reason))?;
     write!(f, ", proposed by user {maker}, {} approved, ", approved_by.len())?;
     match (record.status, record.rejected_by) {
         (ActionStatus::Proposed, _) => {
@@ -445,13 +510,13 @@ fn write_action_record(f: &mut Formatter<'_>, record: &ActionRecord) -> fmt::Res
     }
 }
 
-fn write_terms(f: &mut Formatter<'_>, terms: &TermsRecord) -> fmt::Result {
+fn write_terms(f: &mut Formatter<'_>, terms: &TermsRecord, money: MoneyFormat<'_>) -> fmt::Result {
     let approved = if terms.approved { "approved" } else { "not approved" };
     write!(f, "terms of wallet {} in token {}: {approved}", terms.wallet, terms.token)?;
     let phrases = [
         Some(format!("class {}", terms.class)),
-        if_nonzero(terms.credit).map(|credit| format!("credit {credit}")),
-        if_nonzero(terms.floor).map(|floor| format!("floor {floor}")),
+        if_nonzero(terms.credit).map(|credit| format!("credit {}", money(terms.token, credit))),
+        if_nonzero(terms.floor).map(|floor| format!("floor {}", money(terms.token, floor))),
     ];
     write_phrases(f, &phrases)
 }
@@ -474,11 +539,11 @@ fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result
     write!(f, "payments of transaction {original} reversed in token {token} by action {action}")
 }
 
-fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord) -> fmt::Result {
+fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord, money: MoneyFormat<'_>) -> fmt::Result {
     let ClaimRecord { id, token, debtor, creditor, amount, paid, cancelled, .. } = claim;
-    write!(f, "claim {id}: wallet {debtor} owes wallet {creditor} {amount} of token {token}")?;
-    write!(f, ", {paid} paid")?;
-    if cancelled.0 > 0 { write!(f, ", {cancelled} cancelled") } else { Ok(()) }
+    let [amount, paid] = [amount, paid].map(|it| money(*token, *it));
+    write!(f, "claim {id}: wallet {debtor} owes wallet {creditor} {amount}, {paid} paid")?;
+    write_phrases(f, &[if_nonzero(*cancelled).map(|it| money(*token, it) + " cancelled")])
 }
 
 fn write_attribute(f: &mut Formatter<'_>, attribute: &AttributeRecord) -> fmt::Result {
@@ -551,9 +616,13 @@ fn write_row(f: &mut Formatter<'_>, row: &RowRecord) -> fmt::Result {
 
 // ---- Netting ----
 
-fn write_netting(f: &mut Formatter<'_>, netting: &NettingRecord) -> fmt::Result {
+fn write_netting(
+    f: &mut Formatter<'_>,
+    netting: &NettingRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let NettingRecord { id, token, members, held, round, settled, .. } = netting;
-    write!(f, "netting {id} of {members} members, holds {held} of token {token}")?;
+    write!(f, "netting {id} of {members} members, holds {}", money(*token, *held))?;
     write!(f, ", round {round}, {settled} settled")?;
     if netting.wound_down_ms.is_some() { write!(f, ", wound down") } else { Ok(()) }
 }
@@ -568,12 +637,18 @@ fn write_netting_account(f: &mut Formatter<'_>, account: &NettingAccount) -> fmt
     )
 }
 
-fn write_netting_limit(f: &mut Formatter<'_>, limit: &NettingLimit) -> fmt::Result {
+fn write_netting_limit(
+    f: &mut Formatter<'_>,
+    limit: &NettingLimit,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let NettingLimit { token, from, to, max_amount, remaining, .. } = limit;
     let to = to.map_or_else(|| "all others".to_owned(), |to| format!("wallet {to}"));
     write!(f, "netting limit from wallet {from} to {to} in token {token}: ")?;
     match max_amount {
-        Some(max_amount) => write!(f, "at most {max_amount}, {remaining} left"),
+        Some(max_amount) => {
+            write!(f, "at most {}, {} left", money(*token, *max_amount), money(*token, *remaining))
+        }
         None => write!(f, "no limit"),
     }
 }

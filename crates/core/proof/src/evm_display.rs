@@ -1,5 +1,6 @@
 //! One-line descriptions of the rows about contracts and bridges.
 
+use crate::display::MoneyFormat;
 use kanjo_types::ResultCode;
 use kanjo_types::bridge::{BridgeDirection, BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
 use kanjo_types::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
@@ -46,11 +47,15 @@ pub(crate) fn write_bridge(f: &mut Formatter<'_>, bridge: &BridgeRecord) -> fmt:
     })
 }
 
-pub(crate) fn write_bridge_token(f: &mut Formatter<'_>, it: &BridgeTokenRecord) -> fmt::Result {
+pub(crate) fn write_bridge_token(
+    f: &mut Formatter<'_>,
+    it: &BridgeTokenRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let BridgeTokenRecord { bridge, token, limits, guest, .. } = it;
-    write!(f, "{} smallest units of token {token} may cross bridge {bridge} a day", limits.daily)?;
+    write!(f, "{} may cross bridge {bridge} a day", money(*token, limits.daily))?;
     if it.shortfall.0 > 0 {
-        write!(f, "; {} lack backing", it.shortfall)?;
+        write!(f, "; {} lack backing", money(*token, it.shortfall))?;
     }
     guest.map_or(Ok(()), |guest| write!(f, "; it stands for {guest}"))
 }

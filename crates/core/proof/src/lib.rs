@@ -61,6 +61,7 @@ mod zone_display;
 
 pub use account_statement::{StatementProof, VerifiedStatement};
 pub use check::check_bytes;
+pub use display::MoneyFormat;
 pub use error::ProofError;
 pub use file::ProofFile;
 pub use history::HistoryTree;

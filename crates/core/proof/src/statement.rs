@@ -1,7 +1,7 @@
 //! The statement that a verified proof establishes, as structured data and as human-readable text.
 
 use crate::account_statement::VerifiedStatement;
-use crate::display::{ReasonLine, RecordLine, RowKeyLine, write_extra};
+use crate::display::{MoneyFormat, ReasonLine, RecordLine, RowKeyLine, StateLine, smallest_units};
 use crate::light_client::VerifiedHeader;
 use crate::proof::TokenRange;
 use crate::ranges::VerifiedRange;
@@ -11,7 +11,7 @@ use crate::utc::Utc;
 use kanjo_types::membership::CertificateSigners;
 use kanjo_types::record::auxiliary::{ActionRecord, ReversalMove, ReversalRecord};
 use kanjo_types::record::{RowKey, TransactionRecord, WalletRecord, WalletStateRecord};
-use kanjo_types::{ChainId, Hash, Header, Receipt, Record, SignedTransaction, Table, TokenId};
+use kanjo_types::{Amount, ChainId, Hash, Header, Receipt, Record, SignedTransaction, Table};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -122,14 +122,24 @@ pub enum Fact {
     Statement(Box<VerifiedStatement>),
 }
 
+impl Statement {
+    /// Returns the statement as text for people, with its amounts as `money` writes them. The
+    /// statement's own [`Display`](fmt::Display) gives them in the smallest units.
+    pub fn display<'a>(&'a self, money: MoneyFormat<'a>) -> impl fmt::Display + 'a {
+        fmt::from_fn(move |f| {
+            self.fact.write(f, money)?;
+            writeln!(f, "\n  at      {}", self.at)?;
+            writeln!(f, "  header  {}", self.at.header)?;
+            writeln!(f, "  signed  {}", SignersLine(&self.at))?;
+            writeln!(f, "{}", self.trust)?;
+            write!(f, "  ledger  {}", self.chain)
+        })
+    }
+}
+
 impl fmt::Display for Statement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}", self.fact)?;
-        writeln!(f, "  at      {}", self.at)?;
-        writeln!(f, "  header  {}", self.at.header)?;
-        writeln!(f, "  signed  {}", SignersLine(&self.at))?;
-        writeln!(f, "{}", self.trust)?;
-        write!(f, "  ledger  {}", self.chain)
+        self.display(&smallest_units).fmt(f)
     }
 }
 
@@ -141,8 +151,14 @@ impl fmt::Display for VerifiedHeader {
 
 impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write(f, &smallest_units)
+    }
+}
+
+impl Fact {
+    fn write(&self, f: &mut fmt::Formatter<'_>, money: MoneyFormat<'_>) -> fmt::Result {
         match self {
-            Self::State { record } => write!(f, "{} is current", RecordLine(record)),
+            Self::State { record } => write!(f, "{} is current", RecordLine(record, money)),
             Self::Absence { table, key } if table.retires_items() => {
                 write!(
                     f,
@@ -155,10 +171,10 @@ impl fmt::Display for Fact {
             }
             Self::Range { rows, from, to, records } => {
                 write!(f, "{} rows of {rows:?} from {} to {}", records.len(), from.0, to.0)?;
-                write_lines(f, records.iter())
+                write_lines(f, records.iter(), money)
             }
-            Self::Statement(statement) => statement.fmt(f),
-            Self::Ranges { ranges } => write!(f, "{}", RangesDisplay(ranges)),
+            Self::Statement(statement) => statement.write(f, money),
+            Self::Ranges { ranges } => write!(f, "{}", RangesDisplay(ranges, money)),
             Self::Wallet { wallet, tokens, states } => {
                 write!(f, "wallet {} of user {} holds", wallet.id, wallet.owner)?;
                 if *tokens != TokenRange::ALL {
@@ -168,13 +184,12 @@ impl fmt::Display for Fact {
                     write!(f, " nothing")?;
                 }
                 for state in states.iter().take(ROWS_SHOWN_MAX) {
-                    write!(f, "\n  {} of token {}", state.balance, state.token)?;
-                    write_extra(f, &state.extra())?;
+                    write!(f, "\n  {}", StateLine(state, money))?;
                 }
                 write_rest(f, states.len())
             }
             Self::Version { record, receipt, .. } => {
-                write!(f, "{} was created by transaction {}", RecordLine(record), receipt.id)
+                write!(f, "{} was created by transaction {}", RecordLine(record, money), receipt.id)
             }
             Self::Transaction { transaction, record, receipt, .. } => {
                 let operations = transaction.body.operations.len();
@@ -204,7 +219,7 @@ impl fmt::Display for Fact {
                 )?;
                 write!(f, "\n  reason  {}", ReasonLine(&action.reason))?;
                 for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
-                    write_move(f, reversal.token, moved)?;
+                    write_move(f, moved, &|amount| money(reversal.token, amount))?;
                 }
                 write_rest(f, reversal.moves.len())
             }
@@ -212,13 +227,17 @@ impl fmt::Display for Fact {
     }
 }
 
-fn write_move(f: &mut fmt::Formatter<'_>, token: TokenId, moved: &ReversalMove) -> fmt::Result {
+fn write_move(
+    f: &mut fmt::Formatter<'_>,
+    moved: &ReversalMove,
+    money: &dyn Fn(Amount) -> String,
+) -> fmt::Result {
     let ReversalMove { wallet, taken, given, .. } = moved;
     if taken.0 > 0 {
-        write!(f, "\n  {taken} of token {token} taken from wallet {wallet}")?;
+        write!(f, "\n  {} taken from wallet {wallet}", money(*taken))?;
     }
     if given.0 > 0 {
-        write!(f, "\n  {given} of token {token} given to wallet {wallet}")?;
+        write!(f, "\n  {} given to wallet {wallet}", money(*given))?;
     }
     Ok(())
 }
@@ -226,10 +245,11 @@ fn write_move(f: &mut fmt::Formatter<'_>, token: TokenId, moved: &ReversalMove) 
 fn write_lines<'a>(
     f: &mut fmt::Formatter<'_>,
     records: impl ExactSizeIterator<Item = &'a Record>,
+    money: MoneyFormat<'_>,
 ) -> fmt::Result {
     let count = records.len();
     for record in records.take(ROWS_SHOWN_MAX) {
-        write!(f, "\n  {}", RecordLine(record))?;
+        write!(f, "\n  {}", RecordLine(record, money))?;
     }
     write_rest(f, count)
 }

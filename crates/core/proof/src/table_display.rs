@@ -1,7 +1,7 @@
 //! Human-readable display of verified rows of user-defined tables. Column names come from the table
 //! definition in the same proof.
 
-use crate::display::RecordLine;
+use crate::display::{MoneyFormat, RecordLine};
 use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
 use crate::utc::{Utc, UtcDate};
 use kanjo_types::record::Record;
@@ -18,7 +18,7 @@ const TEXT_SHOWN_MAX: usize = 100;
 const ROWS_SHOWN_MAX: usize = 20;
 
 /// Displays the ranges verified at one header.
-pub(crate) struct RangesDisplay<'a>(pub &'a [VerifiedRange]);
+pub(crate) struct RangesDisplay<'a>(pub &'a [VerifiedRange], pub MoneyFormat<'a>);
 
 impl Display for RangesDisplay<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
@@ -37,7 +37,7 @@ impl Display for RangesDisplay<'_> {
                 _ => {
                     let (count, table) = (list.records.len(), list.table);
                     write!(f, "{count} rows of {table:?} from {} to {}", list.from.0, list.to.0)?;
-                    write_all(f, list.records.iter().map(RecordLine))?;
+                    write_all(f, list.records.iter().map(|it| RecordLine(it, self.1)))?;
                 }
             }
         }

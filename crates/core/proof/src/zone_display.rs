@@ -1,5 +1,6 @@
 //! One-line descriptions of the rows about zones.
 
+use crate::display::MoneyFormat;
 use crate::utc::Utc;
 use kanjo_types::zone::binding::{
     BindingRecord, MirrorRecord, MirrorTokenRecord, ZonePermitRecord, ZoneTotals,
@@ -51,9 +52,14 @@ pub(crate) fn write_permit(f: &mut Formatter<'_>, permit: &ZonePermitRecord) -> 
     write!(f, ", in at most {} contracts with custodian {custodian}", permit.contracts_max)
 }
 
-pub(crate) fn write_binding(f: &mut Formatter<'_>, binding: &BindingRecord) -> fmt::Result {
+pub(crate) fn write_binding(
+    f: &mut Formatter<'_>,
+    binding: &BindingRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let BindingRecord { client, owner, token, wallet, home, totals, .. } = binding;
     let ZoneTotals { put_in, taken_out } = totals;
+    let [put_in, taken_out] = [put_in, taken_out].map(|it| money(*token, *it));
     write!(f, "wallet {wallet} of user {owner} is bound to zone {client} in token {token}")?;
     write!(f, ", home wallet {home}, {put_in} put in, {taken_out} taken out")?;
     binding.contract.map_or(Ok(()), |contract| write!(f, ", for contract {contract}"))
@@ -64,12 +70,16 @@ pub(crate) fn write_mirror_token(f: &mut Formatter<'_>, mirror: &MirrorTokenReco
     write!(f, "token {token} mirrors token {origin} of zone {client}")
 }
 
-pub(crate) fn write_mirror(f: &mut Formatter<'_>, mirror: &MirrorRecord) -> fmt::Result {
+pub(crate) fn write_mirror(
+    f: &mut Formatter<'_>,
+    mirror: &MirrorRecord,
+    money: MoneyFormat<'_>,
+) -> fmt::Result {
     let MirrorRecord { user, client, owner, wallet, .. } = mirror;
     write!(f, "user {user} with wallet {wallet} mirrors user {owner} of zone {client}")?;
     if mirror.suspended {
         f.write_str(", suspended")?;
     }
     let mut short = mirror.balances.iter().filter(|balance| balance.shortfall.0 > 0);
-    short.try_for_each(|it| write!(f, ", short of {} of token {}", it.shortfall, it.token))
+    short.try_for_each(|it| write!(f, ", short of {}", money(it.token, it.shortfall)))
 }

@@ -154,7 +154,7 @@ fn fees(fees: &[TokenAmount], tokens: &[TokenView]) -> String {
         Some(token) => {
             format!("{} {}", group_digits(&fee.amount.to_decimal(token.decimals)), token.symbol)
         }
-        None => format!("{} of token {}", grouped(fee.amount.0), fee.token),
+        None => format!("{} smallest units of token {}", grouped(fee.amount.0), fee.token),
     });
     shown.collect::<Vec<_>>().join(", ")
 }

@@ -4,13 +4,12 @@ use super::effects;
 use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
 use crate::lookup;
 use clap::{Args, Subcommand};
-use kanjo_api::journal::booked_balance;
 use kanjo_api::zones::Order;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
-use kanjo_cli_kit::output::text::{bold, dim, green, group_digits, note};
+use kanjo_cli_kit::output::text::{bold, green, note};
 use kanjo_cli_kit::proven::ProvenRecords;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
@@ -18,13 +17,11 @@ use kanjo_client::Client;
 use kanjo_proof::file::FileError;
 use kanjo_proof::statement::{Fact, Statement};
 use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
-use kanjo_types::journal::{Balances, Posting};
+use kanjo_types::journal::Posting;
 use kanjo_types::money::Leg;
-use kanjo_types::record::{RowKey, WalletStateRecord};
+use kanjo_types::record::RowKey;
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{
-    Amount, Genesis, Operation, Record, SignedAmount, Table, TokenId, TransactionId,
-};
+use kanjo_types::{Genesis, Operation, Record, Table, TokenId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -487,12 +484,16 @@ fn print_order(order: &Order) {
         Payee::Wallet(wallet) => format!("wallet {wallet}"),
     };
     say!("  order {id} is {}", bold(order.status.name()));
-    say!("    {amount} of token {token} from user {payer} to {payee}, reference {reference:?}");
+    say!(
+        "    {amount} smallest units of token {token} from user {payer} to {payee}, reference {reference:?}"
+    );
     if let Some(token) = order.payee_token {
         say!("    the payee is paid in token {token} of the financial zone");
     }
     for Leg { amount, token, from, to, .. } in &order.goods {
-        say!("    against {amount} of token {token} from wallet {from} to wallet {to}");
+        say!(
+            "    against {amount} smallest units of token {token} from wallet {from} to wallet {to}"
+        );
     }
 }
 
@@ -508,35 +509,6 @@ fn print_statement(
     if let Fact::Transaction { transaction, receipt, .. } = &statement.fact {
         effects::print(&transaction.body.operations, receipt, captures, labels);
     }
-    statement.to_string().lines().for_each(|line| say!("  {line}"));
-    for line in whole_tokens(statement, labels) {
-        say!("{}", dim(&format!("  {line}")));
-    }
-}
-
-/// Formats the proven balances in tokens, where their decimals are proven too.
-fn whole_tokens(statement: &Statement, labels: &Labels<'_>) -> Vec<String> {
-    let of_state = |state: &WalletStateRecord| (state.token, Balances::of(state));
-    let balances: Vec<(TokenId, Balances)> = match &statement.fact {
-        Fact::State { record: Record::WalletState(state) }
-        | Fact::Version { record: Record::WalletState(state), .. } => vec![of_state(state)],
-        Fact::Wallet { states, .. } => states.iter().map(of_state).collect(),
-        Fact::Statement(statement) => vec![(statement.token, statement.closing)],
-        _ => Vec::new(),
-    };
-    let whole = |(token, balances): (TokenId, Balances)| {
-        let token = labels.token(token)?;
-        let amounts: [SignedAmount; 3] =
-            [booked_balance(balances), balances.reserved.into(), balances.balance];
-        let [booked, held, available] =
-            amounts.map(|it| group_digits(&it.to_decimal(token.decimals)));
-        let line = format!("in tokens: {booked} {}", token.symbol);
-        let has_holds = balances.reserved != Amount::ZERO;
-        Some(if has_holds {
-            format!("{line} booked, {held} held, {available} available")
-        } else {
-            line
-        })
-    };
-    balances.into_iter().filter_map(whole).collect()
+    let text = statement.display(&|token, amount| labels.money(token, amount)).to_string();
+    text.lines().for_each(|line| say!("  {line}"));
 }

@@ -49,7 +49,7 @@ fn a_wallet_shows_all_it_holds() {
         states.iter().map(|state| (state.token, state.balance)).collect();
     let expected = [(1, 93), (2, 107), (9, 5)].map(|(t, a)| (TokenId(t), Amount(a)));
     assert_eq!(held, expected);
-    assert!(statement.to_string().contains("107 of token 2"));
+    assert!(statement.to_string().contains("107 smallest units of token 2"));
 }
 
 #[test]
@@ -67,7 +67,10 @@ fn a_page_of_a_wallet_proves_only_its_own_tokens() {
         assert!(!subject.is_answered_by(&statement), "{subject}");
     }
     let text = statement.to_string();
-    assert!(text.contains("of tokens 2 to 8 only") && text.contains("107 of token 2"), "{text}");
+    assert!(
+        text.contains("of tokens 2 to 8 only") && text.contains("107 smallest units of token 2"),
+        "{text}"
+    );
     let Proof::Wallet(page) = page else { panic!("a wallet") };
     for (first, last) in [(1, 8), (2, 9), (3, 8), (2, 1), (0, u32::MAX)] {
         let mut forged = page.clone();
