@@ -14,15 +14,19 @@ export function postingsOf(entries: ledger.JournalEntry[]): ledger.JournalEntry[
   return entries.filter((it) => it.direction === "debit" || !debited.has(it.posting));
 }
 
-function Flow({ entry: { wallet, account, counterparty, direction } }: { entry: ledger.JournalEntry }) {
+function Flow({ entry }: { entry: ledger.JournalEntry }) {
+  const [t, { wallet, account, counterparty, direction, kind, is_booked }] = [useT(), entry];
   const sides = [wallet ?? account, counterparty];
   const [from = null, to = null] = direction === "debit" ? sides : sides.reverse();
+  // Placing a hold moves money within one wallet, and so does returning what was not captured.
+  const [isHeld, isReleased] = [from === to && kind === "hold", from === to && kind !== "hold" && !is_booked];
+  const held = <span className="dimmed">{t("transaction.onHold")}</span>;
   return (
     <span className="flow">
-      <Party id={from} />
+      {isReleased ? held : <Party id={from} />}
       <span className="flow-to">
-        <ArrowRight size={14} className="dimmed" role="img" aria-label={useT()("columns.to")} aria-hidden={false} />
-        <Party id={to} />
+        <ArrowRight size={14} className="dimmed" role="img" aria-label={t("columns.to")} aria-hidden={false} />
+        {isHeld ? held : <Party id={to} />}
       </span>
     </span>
   );
@@ -48,15 +52,21 @@ export function usePlaceColumns(): Column<{ transaction_id: string; time_ms: num
   ];
 }
 
-/** The columns of a table of transactions, each shown by its first posting. */
+/** Returns the postings that say what a transaction did. The return of a capture's rest does not. */
+function mainPostings(entries: ledger.JournalEntry[]): ledger.JournalEntry[] {
+  const postings = postingsOf(entries).filter((it) => it.kind !== "fee");
+  return postings.some((it) => it.is_booked) ? postings.filter((it) => it.is_booked) : postings;
+}
+
+/** The columns of a table of transactions, each shown by its first main posting. */
 export function useEventColumns(): Column<ledger.Event>[] {
   const t = useT();
   const what = ({ entries, author }: ledger.Event) => {
-    const [first] = postingsOf(entries);
+    const [first] = mainPostings(entries);
     return first ? <Flow entry={first} /> : <Account id={author} />;
   };
   const outcome = ({ entries, result, continued }: ledger.Event) => {
-    const [first, ...others] = postingsOf(entries).filter((it) => it.kind !== "fee");
+    const [first, ...others] = mainPostings(entries);
     if (!first) return <Outcome result={result} />;
     return (
       <>

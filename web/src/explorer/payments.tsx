@@ -49,6 +49,20 @@ function Hold({ id }: { id: ledger.PendingId }) {
   );
 }
 
+/** The most payments that a split makes. */
+const HEADED_MAX = 64;
+
+/** What has become of a transaction's payments since, if any was refunded or reversed. */
+export function LaterStatus({ ids }: { ids: string[] }) {
+  const payments = ids.filter((id) => !id.startsWith("kjp1")).slice(0, HEADED_MAX);
+  const { data = [] } = useLedger(["later-status", payments], async (kanjo, options) => {
+    const statuses = new Set<ledger.PaymentStatus>();
+    for (const id of payments) statuses.add((await kanjo.payment(id, options)).status);
+    return [...statuses].filter((it) => /refunded|reversed/.test(it));
+  });
+  return data.map((status) => <PaymentBadge key={status} status={status} />);
+}
+
 /** The status of payments and holds, given their ids. */
 export function StatusPanel({ ids }: { ids: string[] }) {
   const t = useT();

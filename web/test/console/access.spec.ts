@@ -71,7 +71,7 @@ test("a changed line breaks the audit log's chain", async ({ page, node }) => {
 test("an administrator sees why the backup fails, and that it works again", async ({ page, node }) => {
   await page.goto("/#/console/keys");
   await signIn(page, node.read("auth/admin.key"));
-  await page.goto("/#/console");
+  await page.goto("/#/console/cluster");
   await expect(page.getByText("This node does not back up continuously")).toBeVisible();
   await node.cli("backup", "keygen", "keys");
   const [target, key] = [join(node.directory, "backup"), join(node.directory, "keys/backup.key")];
@@ -104,7 +104,7 @@ test("a customer's key opens no page that needs more, and the node refuses it to
     "--user",
     alice.user,
   );
-  await page.goto("/#/console");
+  await page.goto("/#/console/cluster");
   await signIn(page, key);
   await expect(page.getByText("Alerts about clients need the scope “monitor”.")).toBeVisible();
   const reports = ["zones", "interbank", "netting", "books", "trial-balance", "sql"];

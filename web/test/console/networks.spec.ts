@@ -34,7 +34,7 @@ const test = base.extend<{ launch: (...args: string[]) => Promise<any> }>({
 
 test.setTimeout(300_000);
 
-const consoleAt = (api: string, route = "") => `${api.replace("127.0.0.1", "localhost")}/#/console${route}`;
+const consoleAt = (api: string, route = "/cluster") => `${api.replace("127.0.0.1", "localhost")}/#/console${route}`;
 
 test("through a gateway, the picture and the shards follow a failover and SQL still runs", async ({ page, launch }) => {
   const { gateway, nodes } = await launch("cluster", "dev", "--gateway", "127.0.0.1:0", "--sql", "--copies", "2");

@@ -58,12 +58,13 @@ test.describe("with the sample", () => {
     node,
   }) => {
     test.slow();
-    await page.goto("/#/console");
+    await page.goto("/#/console/cluster");
     await expect(page.getByRole("group", { name: "Leader" })).toContainText("Single node");
     await inspect(page, "console-single");
     await page.getByRole("link", { name: "Trial balance" }).click();
     await expect(page.getByRole("group", { name: "Difference" })).toContainText("Balanced");
-    await page.getByRole("link", { name: "Zones" }).click();
+    await expect(page.getByRole("link", { name: /^(Zones|Bridges|Webhooks)$/ })).toHaveCount(0);
+    await page.goto("/#/console/zones");
     await expect(page.getByText("No zone is registered")).toBeVisible();
     await page.getByRole("link", { name: "SQL" }).click();
     await expect(page.getByText("This node does not serve SQL")).toBeVisible();
@@ -121,7 +122,7 @@ test("a governor halts a bridge", async ({ page, node }) => {
 });
 
 test("the cluster's picture is marked as old while the node is away, and recovers", async ({ page, node }) => {
-  await page.goto("/#/console");
+  await page.goto("/#/console/cluster");
   const alerts = page.getByRole("region", { name: "Alerts" });
   await expect(alerts).toContainText("All clear");
   await node.stop();

@@ -10,7 +10,7 @@ const rows = (page: Page, name = "Payments and holds") => page.getByRole("table"
 const booked = async (node: DevNode, wallet: string) => `${(await node.kanjo.balance(wallet, token)).booked}`;
 
 async function find(page: Page, text: string) {
-  await page.goto("/#/console/support");
+  await page.goto("/#/console");
   await page.getByLabel("Customer or order").fill(text);
   await button(page, "Search").click();
 }

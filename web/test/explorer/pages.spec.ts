@@ -25,7 +25,7 @@ test("a payment appears live, is found by its reference, and is verified @smoke"
   await panel(page, "Payments with this reference")
     .getByRole("link", { name: id.slice(0, 8) })
     .click();
-  await expect(panel(page, "Signed transaction")).toContainText(/Verified.*1,200 JPY.*Aiko.*Cafe.*table 7.*Succeeded/);
+  await expect(panel(page, "Signed transaction")).toContainText(/Verified.*1,200 JPY.*Aiko.*Cafe.*table 7.*Executed/);
   await expectAccessible(page);
 });
 

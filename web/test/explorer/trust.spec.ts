@@ -138,7 +138,7 @@ test("a proof file is checked without the node", async ({ page, node }) => {
   }, proof);
   await page.getByText("Drop a proof file here").dispatchEvent("drop", { dataTransfer });
   await expect(marks(page, "verified")).toContainText("This transaction is final");
-  await expect(page.getByRole("region", { name: "What it proves" })).toContainText(/Succeeded.*1,200 JPY/);
+  await expect(page.getByRole("region", { name: "What it proves" })).toContainText(/Executed.*1,200 JPY/);
   await inspect(page, "explorer-proof-file");
 
   const input = page.getByRole("main").locator("input[type=file]");

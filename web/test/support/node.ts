@@ -22,9 +22,10 @@ export class DevNode {
   /** Further environment variables of the node and of `cli`. */
   environment: Record<string, string> = {};
   #port = 0;
+  #wallets?: string;
   #process?: ChildProcess;
 
-  /** `flags` are passed to `kanjo dev`. SQL is served only if one of them starts with `--sql`. */
+  /** `flags` are passed to `kanjo dev`. SQL and the Wallets Manager run only if `--sql` or `--wallets` is one. */
   constructor(private readonly flags: string[] = []) {}
 
   /** Passkeys need a host name. */
@@ -41,7 +42,7 @@ export class DevNode {
   async start(): Promise<void> {
     const flags = [
       ...this.flags,
-      "--no-wallets",
+      ...(this.flags.includes("--wallets") ? [] : ["--no-wallets"]),
       ...(this.flags.some((it) => it.startsWith("--sql")) ? [] : ["--no-sql"]),
     ];
     await this.#run(["dev", "--json", "--data", this.data, "--listen", `127.0.0.1:${this.#port}`, ...flags]);
@@ -57,7 +58,8 @@ export class DevNode {
       createInterface(child.stdout).once("line", resolve);
       child.once("error", reject).once("close", () => reject(new Error(`kanjo dev has ended: ${log}`)));
     });
-    const { api } = JSON.parse(line);
+    const { api, wallets } = JSON.parse(line);
+    this.#wallets = wallets;
     if (!api) throw new Error(`kanjo dev has failed: ${line}`);
     this.#port = Number(new URL(api).port);
     this.kanjo = await Kanjo.connect({
@@ -92,6 +94,15 @@ export class DevNode {
     };
     const options = { cwd: this.directory, env: { ...process.env, ...this.environment, ...settings } };
     return JSON.parse((await promisify(execFile)(BINARY, ["--json", ...args], options)).stdout);
+  }
+
+  /** Sends a request to the Wallets Manager, which must succeed. With a `body` it is a POST. */
+  async rest(path: string, body?: object): Promise<any> {
+    const headers = { authorization: `Bearer ${this.read("wallets/api.key")}`, "content-type": "application/json" };
+    const request = body ? { method: "POST", body: JSON.stringify(body) } : {};
+    const response = await fetch(`${this.#wallets}/v1/${path}`, { headers, ...request });
+    if (!response.ok) throw new Error(await response.text());
+    return response.json();
   }
 
   /** Registers a named user with a wallet, and issues it `yen`. */

@@ -52,7 +52,7 @@ pub use error::AuthError;
 pub use files::AuthDir;
 pub use gate::{AccessConfig, AdminKey, Gate, Pass, Peer};
 pub use key::ApiKey;
-pub use origin::is_safe_for_secrets;
+pub use origin::{is_safe_for_secrets, parse as parse_origin};
 pub use principal::{ON_BEHALF_OF_HEADER, Principal, SERVICE_HEADER};
 pub use proxies::{AddressHeader, ProxyError, ProxyRange, TrustedProxies};
 pub use rustls;

@@ -39,7 +39,10 @@ pub(crate) fn names_only(uri: &Uri, headers: &HeaderMap, is_own: impl Fn(&str) -
 pub(crate) const BROWSER_HEADERS: [&str; 2] = ["origin", "sec-fetch-site"];
 
 /// Parses an origin in the form in which browsers send it. Any other form would never match.
-pub(crate) fn parse(origin: &str) -> Result<HeaderValue, AuthError> {
+///
+/// # Errors
+/// Returns [`AuthError::NotAnOrigin`].
+pub fn parse(origin: &str) -> Result<HeaderValue, AuthError> {
     let is_canonical = |(scheme, default_port)| {
         let Some(rest) = origin.strip_prefix(scheme) else { return false };
         let Ok(authority) = rest.parse::<Authority>() else { return false };

@@ -3,28 +3,31 @@
 //! # Invariants
 //! - The files are read once, at start. A request never touches the disk, so it can name no other
 //!   file and holds no file descriptor.
-//! - Every response has a Content Security Policy that permits only this origin, and no inline
-//!   code.
+//! - Every response has a Content Security Policy that permits no inline code, and only this
+//!   origin. Scripts may also call the Wallets Manager that the operator has named.
 
 use crate::ApiError;
 use axum::body::Bytes;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
-use kanjo_auth::Denial;
 use kanjo_auth::routes::is_web_file;
+use kanjo_auth::{AuthError, Denial};
 use maud::{DOCTYPE, html};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::{fmt, fs, io};
 
 /// Limit on the total size of the files.
 const BYTES_MAX: u64 = 64 << 20;
 const INDEX: &str = "/index.html";
+/// The policy ends with the sources to which scripts may connect.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
-    img-src 'self' data: blob:; connect-src 'self'; font-src 'self'; manifest-src 'self'; \
-    worker-src 'self'; media-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+    img-src 'self' data: blob:; font-src 'self'; manifest-src 'self'; worker-src 'self'; \
+    media-src blob:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; connect-src 'self'";
+/// Response header: the origin of the Wallets Manager, for the console.
+const WALLETS_HEADER: HeaderName = HeaderName::from_static("kanjo-wallets-url");
 
 /// The media type of each extension that is served. Other files are left out, so that a directory
 /// given by mistake exposes no key or configuration.
@@ -58,6 +61,8 @@ pub enum WebError {
 pub struct WebApp {
     /// By request path. A name that ends in `.gz` is the compressed form of another file.
     files: Arc<BTreeMap<String, Bytes>>,
+    /// The origin of the Wallets Manager. A node that starts one learns it after it has started.
+    wallets: Arc<OnceLock<String>>,
 }
 
 impl fmt::Debug for WebApp {
@@ -91,7 +96,24 @@ impl WebApp {
                 files.insert(path, fs::read(entry.path()).map_err(failed)?.into());
             }
         }
-        Ok(Self { files: Arc::new(files) })
+        Ok(Self { files: Arc::new(files), ..Self::default() })
+    }
+
+    /// Lets the console of this value and of its clones call the Wallets Manager at `origin`, such
+    /// as `https://wallets.example`, unless it has one already.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if that is not an origin.
+    pub fn set_wallets(&self, origin: &str) -> Result<(), AuthError> {
+        kanjo_auth::parse_origin(origin)?;
+        self.wallets.get_or_init(|| origin.to_owned());
+        Ok(())
+    }
+
+    /// Returns the origin of the console's Wallets Manager, if it has one.
+    #[must_use]
+    pub fn wallets(&self) -> Option<&str> {
+        self.wallets.get().map(String::as_str)
     }
 
     /// Returns whether there is an application to serve.
@@ -114,17 +136,20 @@ impl WebApp {
         // The names of assets contain a hash of their contents.
         let caching =
             if path.starts_with("/assets/") { "max-age=31536000, immutable" } else { "no-cache" };
+        let wallets = self.wallets();
+        let policy = wallets.map_or(POLICY.to_owned(), |origin| format!("{POLICY} {origin}"));
         let headers = [
             (header::CONTENT_TYPE, media_type),
             (header::CACHE_CONTROL, caching),
             (header::VARY, "accept-encoding"),
-            (header::CONTENT_SECURITY_POLICY, POLICY),
+            (header::CONTENT_SECURITY_POLICY, &policy),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::REFERRER_POLICY, "no-referrer"),
             (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
         ];
         let encoding = [(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"))];
-        Some((headers, compressed.map(|_| encoding), body).into_response())
+        let wallets = wallets.map(|origin| [(WALLETS_HEADER, origin)]);
+        Some((headers, wallets, compressed.map(|_| encoding), body).into_response())
     }
 }
 
@@ -177,6 +202,10 @@ mod tests {
         let get = |path| app.respond(&Request::get(path).body(().into()).unwrap());
 
         assert_eq!(get("/").unwrap().headers()["content-security-policy"], POLICY);
+        assert!(app.set_wallets("https://a.example; script-src *").is_err());
+        app.set_wallets("https://a.example").unwrap();
+        let policy = format!("{POLICY} https://a.example");
+        assert_eq!(get("/").unwrap().headers()["content-security-policy"], policy);
         assert_eq!(get("/assets/app.js").unwrap().status(), 200);
         assert_eq!(get("/tls.key").unwrap().status(), 404);
         assert!(get("/assets/../tls.key").is_none() && get("/v1/status").is_none());

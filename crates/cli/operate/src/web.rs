@@ -2,7 +2,7 @@
 
 use clap::Args;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_gateway::WebApp;
+pub use kanjo_gateway::WebApp;
 use std::path::PathBuf;
 
 /// Where the web application is.
@@ -12,6 +12,10 @@ pub struct WebArgs {
     /// KANJO_WEB, or else 'web' beside this binary, if it exists].
     #[arg(long, value_name = "DIR")]
     web: Option<PathBuf>,
+    /// Origin at which browsers reach the Wallets Manager, for the console's refunds and webhooks
+    /// [default: that of --wallets, at localhost]. A separate manager needs --allow-origin.
+    #[arg(long, value_name = "ORIGIN")]
+    wallets_url: Option<String>,
 }
 
 impl WebArgs {
@@ -21,12 +25,14 @@ impl WebArgs {
         let installed = || Some(std::env::current_exe().ok()?.with_file_name("web"));
         let named = self.web.clone().or_else(|| from_env().map(PathBuf::from));
         let directory = named.or_else(|| installed().filter(|it| it.exists()));
-        directory.map_or(Ok(WebApp::default()), |directory| {
+        let app = directory.map_or(Ok(WebApp::default()), |directory| {
             WebApp::load(&directory).map_err(|error| {
                 CliError::new("web", error)
                     .hint("build it with 'cargo xtask web'; it is in web/dist")
             })
-        })
+        })?;
+        self.wallets_url.iter().try_for_each(|origin| app.set_wallets(origin))?;
+        Ok(app)
     }
 }
 

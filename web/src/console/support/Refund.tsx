@@ -1,8 +1,12 @@
-/** Refunds a payment. Only its payee can sign that; without the payee, it takes a reversal. */
+/**
+ * Refunds a payment. Only its payee can sign that: the Wallets Manager for its customers, and any
+ * other payee with its own key. Without the payee, it takes a reversal.
+ */
 
 import { useKanjo } from "@/app/connection";
-import { Amount, Facts, Id, Panel, SafeText } from "@/components";
-import { InvalidArgumentError, type Kanjo, KanjoError, type ledger } from "@kanjo/sdk";
+import { refresh, useLedger } from "@/app/queries";
+import { Amount, Facts, Id, Loaded, Panel, SafeText } from "@/components";
+import { InvalidArgumentError, type Kanjo, KanjoError, ledger, stringify } from "@kanjo/sdk";
 import { Alert, Button, Stack, Text, TextInput } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { Check } from "lucide-react";
@@ -11,8 +15,9 @@ import { type Officer, useSubmission } from "../approvals/Officer";
 import { proveOwner } from "../approvals/proofs";
 import { Party } from "../approvals/Review";
 import { Signing } from "../approvals/status";
+import { type Call, ManagerError, WithManager } from "../manager";
 import { useT } from "../messages";
-import { Failure, focus, REFERENCE_BYTES_MAX, referenceOf, submitting, textOf } from "../shared";
+import { Failure, focus, REFERENCE_BYTES_MAX, referenceOf, type Row, submitting, textOf } from "../shared";
 
 interface Draft {
   /** The ledger refuses it unless `evidence` proves that `payment` went from `to` to `from`. */
@@ -50,6 +55,52 @@ function Signature({ draft, officer, onDone }: { draft: Draft; officer: Officer;
   );
 }
 
+function ManagerRefund({ call, draft, onDone }: { call: Call; draft: Draft; onDone: () => void }) {
+  const [t, kanjo, { payment, token, amount, reference }] = [useT(), useKanjo(), draft.operation];
+  // A second click after a lost answer must not refund twice.
+  const [idempotencyKey] = useState(() => crypto.randomUUID());
+  const refund = useMutation({
+    async mutationFn() {
+      const decimal = `${(await kanjo.token(token)).units(amount)}`;
+      await call("refunds", { payment, amount: decimal, reference }, idempotencyKey);
+    },
+    onSuccess: () => (onDone(), refresh()),
+  });
+  const { error } = refund;
+  const isForeign = error instanceof ManagerError && error.code === "not_wallet_owner";
+  return (
+    <>
+      <Text size="sm">{t("support.managerRefunds")}</Text>
+      <Failure error={isForeign ? new Error(t("support.otherCustodian")) : error} />
+      <Button color="red" loading={refund.isPending} onClick={() => refund.mutate()}>
+        {t("support.confirmRefund")}
+      </Button>
+    </>
+  );
+}
+
+/** Returns whether a user shares its keys with its sponsor, or with a user that it sponsors. A manager's users do. */
+async function isInCustody(kanjo: Kanjo, id: ledger.UserId): Promise<boolean> {
+  const recordOf = async (id: ledger.UserId) => (await kanjo.user(id)).current.record as Row<"user">;
+  const [user, { users }] = await Promise.all([
+    recordOf(id),
+    kanjo.get(ledger.UserPage, "users", { sponsor: id, limit: 1 }),
+  ]);
+  const others = await Promise.all([user.sponsor, ...users.map((it) => it.id)].filter((it) => it !== id).map(recordOf));
+  return others.some((it) => stringify(it.access) === stringify(user.access));
+}
+
+function Confirmation({ draft, onDone }: { draft: Draft; onDone: () => void }) {
+  const query = useLedger(["custody", draft.payee], (kanjo) => isInCustody(kanjo, draft.payee), { immutable: true });
+  const signing = <Signing>{(officer) => <Signature key={officer.user} {...{ draft, officer, onDone }} />}</Signing>;
+  const managed = (
+    <WithManager otherwise={signing} frame={(form) => form}>
+      {(call) => <ManagerRefund {...{ call, draft, onDone }} />}
+    </WithManager>
+  );
+  return <Loaded query={query}>{(isManaged) => (isManaged ? managed : signing)}</Loaded>;
+}
+
 function Review({ draft, onDone, onBack }: { draft: Draft; onDone: () => void; onBack: () => void }) {
   const [t, { payment, token, from, to, amount, reference }] = [useT(), draft.operation];
   return (
@@ -65,7 +116,7 @@ function Review({ draft, onDone, onBack }: { draft: Draft; onDone: () => void; o
             reference && [t("reference"), <SafeText>{reference}</SafeText>],
           ]}
         />
-        <Signing>{(officer) => <Signature key={officer.user} {...{ draft, officer, onDone }} />}</Signing>
+        <Confirmation {...{ draft, onDone }} />
         <Button variant="subtle" color="gray" onClick={onBack}>
           {t("propose.edit")}
         </Button>

@@ -1,7 +1,9 @@
-/** The first page of customer support: one search for customers and their orders. */
+/** The first page of customer support: one search for customers and their orders, or else the latest. */
 
 import { useLedger } from "@/app/queries";
-import { Account, DataTable, Empty, Loaded, Panel, SafeText } from "@/components";
+import { Account, DataTable, Empty, Loaded, PagedTable, Panel, SafeText } from "@/components";
+import type { Column } from "@/components";
+import { ledger } from "@kanjo/sdk";
 import { Alert, Button, Group, TextInput } from "@mantine/core";
 import { Search, SearchX } from "lucide-react";
 import { Navigate, useSearchParams } from "react-router";
@@ -9,12 +11,56 @@ import { ScopedPage } from "../access";
 import { useT } from "../messages";
 import { submitting, textOf } from "../shared";
 import { Customer, customerRoute, useItemColumns } from "./parts";
-import { search } from "./search";
+import { type Item, search } from "./search";
 
 const QUERY_LENGTH_MAX = 200;
+const PAGE_SIZE = 10;
+
+function useCustomerColumns(): Column<{ id: string; label: ledger.LabelView | null }>[] {
+  const t = useT();
+  return [
+    { header: t("support.customer"), cell: (it) => <Customer id={it.id} /> },
+    { header: t("support.externalId"), cell: (it) => <SafeText>{it.label?.external_id}</SafeText> },
+    { header: t("support.namespace"), cell: (it) => it.label && <Account id={it.label.namespace} />, wide: true },
+  ];
+}
+
+function Overview() {
+  const t = useT();
+  return (
+    <>
+      <Panel title={t("support.latest")} flush>
+        <PagedTable<Item>
+          label={t("support.latest")}
+          queryKey={["support-latest"]}
+          load={async (kanjo, cursor, options) => {
+            const page = await kanjo.get(ledger.PaymentPage, "payments", { cursor, limit: PAGE_SIZE }, options);
+            return { rows: page.payments, next: page.next_cursor };
+          }}
+          columns={useItemColumns()}
+          rowKey={(it) => it.id}
+          empty={t("support.noPayments")}
+          live
+        />
+      </Panel>
+      <Panel title={t("support.customers")} flush>
+        <PagedTable
+          label={t("support.customers")}
+          queryKey={["support-customers"]}
+          load={async (kanjo, cursor, options) => {
+            const page = await kanjo.get(ledger.UserPage, "users", { cursor, limit: PAGE_SIZE }, options);
+            return { rows: page.users, next: page.next_cursor };
+          }}
+          columns={useCustomerColumns()}
+          rowKey={(it) => it.id}
+        />
+      </Panel>
+    </>
+  );
+}
 
 function Results({ text }: { text: string }) {
-  const [t, columns] = [useT(), useItemColumns()];
+  const [t, columns, customerColumns] = [useT(), useItemColumns(), useCustomerColumns()];
   const query = useLedger(["support-search", text], (kanjo, options) => search(kanjo, text, options));
   if (query.data?.account) return <Navigate to={customerRoute(query.data.account.id)} replace />;
   return (
@@ -30,11 +76,7 @@ function Results({ text }: { text: string }) {
             <Panel title={t("support.customers")} flush>
               <DataTable
                 label={t("support.customers")}
-                columns={[
-                  { header: t("support.customer"), cell: (it) => <Customer id={it.id} /> },
-                  { header: t("support.externalId"), cell: (it) => <SafeText>{it.label?.external_id}</SafeText> },
-                  { header: t("support.namespace"), cell: (it) => it.label && <Account id={it.label.namespace} /> },
-                ]}
+                columns={customerColumns}
                 rows={customers}
                 rowKey={(it) => it.id}
               />
@@ -85,7 +127,7 @@ export function SupportPage() {
           </Group>
         </form>
       </Panel>
-      {text && <Results text={text} />}
+      {text ? <Results text={text} /> : <Overview />}
     </ScopedPage>
   );
 }

@@ -25,7 +25,7 @@ import { Fields, Items, Outcome } from "../fields";
 import { LinkGraph } from "../graph/LinkGraph";
 import { versionOf } from "../graph/links";
 import { useT, useTerm } from "../i18n";
-import { statusIdsOf, StatusPanel } from "../payments";
+import { LaterStatus, statusIdsOf, StatusPanel } from "../payments";
 import { ensureSame, Proven, Reported } from "../proven";
 import { RowLink } from "../related";
 
@@ -202,7 +202,11 @@ export function TransactionPage() {
   const view = isPartial ? partial.data : proof.isSuccess && proof.data.view;
   const receipt = proof.data?.view.rows.find((row) => row.table === "evm_receipt");
   return (
-    <Page title={t("columns.transaction")} description={<Id value={id} full />}>
+    <Page
+      title={t("columns.transaction")}
+      description={<Id value={id} full />}
+      actions={view && <LaterStatus ids={statusIdsOf(view.entries)} />}
+    >
       {isPartial ? (
         <Panel title={t("transaction.signed")} actions={<ProofMark query={proof} />}>
           <Loaded query={partial}>{(it) => <Body signed={it} withheld={it.withheld_operations.length} />}</Loaded>
