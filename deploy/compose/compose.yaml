@@ -1,5 +1,5 @@
-# Three members, a gateway with the console, a SQL server and Prometheus, on one machine and for
-# evaluation: see docs/operating/containers.md.
+# Three members, a gateway with the console, a Wallets Manager, a SQL server and Prometheus, on one
+# machine and for evaluation: see docs/operating/containers.md.
 name: kanjo
 
 x-sealed: &sealed
@@ -33,6 +33,7 @@ x-operator: &operator
     - member-b:/site/b
     - member-c:/site/c
     - gateway:/site/gateway
+    - wallets:/site/wallets
     - sql:/site/sql
     - mirror:/site/mirror
     - monitor:/site/monitor
@@ -52,9 +53,31 @@ services:
 
   gateway:
     <<: *server
-    command: gateway --data /data --listen 0.0.0.0:8470 --nodes https://a:8480,https://b:8480,https://c:8480
+    command: >-
+      gateway --data /data --listen 0.0.0.0:8470 --nodes https://a:8480,https://b:8480,https://c:8480
+      --wallets-url https://localhost:8490
     volumes: ["gateway:/data"]
     ports: ["127.0.0.1:8470:8470"]
+
+  # It fails, and is repeated, until the cluster has a leader. So does the manager until it is set up.
+  wallets-setup:
+    <<: *operator
+    restart: on-failure
+    depends_on:
+      setup: { condition: service_completed_successfully }
+    command: >-
+      wallets-manager init --data /site/wallets --ledger /site --host wallets
+      --new-passphrase-file /site/wallets/passphrase ${WEBHOOK_URL:+--webhook $WEBHOOK_URL}
+
+  wallets:
+    <<: *server
+    command: wallets-manager serve --data /data --listen 0.0.0.0:8490 --allow-origin https://localhost:8470
+    environment:
+      KANJO_NODE: https://a:8480,https://b:8480,https://c:8480
+      KANJO_TLS_CA: auth/ca.crt
+      KANJO_API_KEY_FILE: node.key
+    volumes: ["wallets:/data"]
+    ports: ["127.0.0.1:8490:8490"]
 
   sql:
     <<: *server
@@ -91,4 +114,4 @@ services:
       - ../prometheus/alerts.yml:/etc/prometheus/alerts.yml:ro
     ports: ["127.0.0.1:9090:9090"]
 
-volumes: { site: {}, member-a: {}, member-b: {}, member-c: {}, gateway: {}, sql: {}, mirror: {}, monitor: {} }
+volumes: { site: {}, member-a: {}, member-b: {}, member-c: {}, gateway: {}, wallets: {}, sql: {}, mirror: {}, monitor: {} }

@@ -38,6 +38,11 @@ retry has_balance 12.5
 retry prints ',"4"]' curl -sSf 'localhost:9090/api/v1/query?query=sum(up)'
 prints '"alerting"' curl -sSf localhost:9090/api/v1/rules
 
+step "the Wallets Manager"
+manager() { curl -sSf --cacert ca.crt -H "Authorization: Bearer $(cat api.key)" "https://localhost:8490/v1/$1" "${@:2}"; }
+prints C-1 manager customers -d '{"external_id": "C-1", "payee_name": "Carol"}'
+prints customer.created manager events
+
 step "no way in"
 node=$(podman inspect --format '{{.State.Pid}}' kanjo-a-1)
 assert_sealed "$node"

@@ -1,41 +1,35 @@
-//! `kanjo wallets-manager`: creates, runs and administers a Wallets Manager, and starts the one of
-//! `kanjo dev`.
+//! `kanjo wallets-manager`: sets up, runs and administers a Wallets Manager.
 
+mod init;
 mod rotation;
 mod webhook;
 
 use clap::{Args, Subcommand};
-use kanjo_auth::{AccessConfig, ApiKey, Credential, Scope, Scopes};
-use kanjo_cli_kit::connect::admin_client;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::credentials::{self, Files};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::files::read_genesis;
-use kanjo_cli_kit::home::OPERATOR;
-use kanjo_cli_kit::output::text::{Align, Table, bold, dim, line, note};
+use kanjo_cli_kit::output::text::{Align, Table, bold, line, note};
 use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_to_stderr};
+use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_as_child, log_to_stderr};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
-use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
-use kanjo_custody::{KeySource, parse_limit, pkcs11};
+use kanjo_client::keys::{KeyFile, Passphrase};
+use kanjo_custody::parse_limit;
 use kanjo_runtime::settings::ConfigArg;
-use kanjo_types::signature::KeyKind;
-use kanjo_types::{Access, PublicKey, UserId, WalletId};
 use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, KeyEntry, client_of};
-use kanjo_wallets::{Config, Keyring, KeyringError, PORT_DEFAULT, Server, StartError};
+use kanjo_wallets::{Config, Keyring, KeyringError, Server, StartError};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Commands of the Wallets Manager.
 #[derive(Debug, Subcommand)]
 pub enum WalletsManagerCommand {
-    /// Create the directory and the signing key of a Wallets Manager.
-    Init(InitArgs),
+    /// Set up a Wallets Manager: its key, user, treasury, quotas and credentials.
+    Init(Box<init::InitArgs>),
     /// Serve the REST API.
-    Serve(ServeArgs),
+    Serve(Box<ServeArgs>),
     /// Show the signing limits of the API clients, or change those of one.
     Limit(SigningLimitArgs),
     /// List the webhooks, or add, change or remove one.
@@ -59,9 +53,6 @@ pub enum WalletsManagerCommand {
         #[arg(long)]
         rotation: bool,
     },
-    /// Serve the REST API for 'kanjo dev', which starts this command.
-    #[command(hide = true)]
-    Dev(DevArgs),
 }
 
 /// The directory that a command works on.
@@ -77,28 +68,9 @@ impl DataArg {
         Some(Directory::new(&self.data)).filter(Directory::exists).ok_or_else(|| {
             let data = self.data.display();
             CliError::new("no_manager", format!("{data} is not the directory of a Wallets Manager"))
-                .hint(format!(
-                    "create one: kanjo wallets-manager init --data {data} --genesis FILE"
-                ))
+                .hint(format!("create one: kanjo wallets-manager init --data {data} --ledger DIR"))
         })
     }
-}
-
-/// Options of `kanjo wallets-manager init`.
-#[derive(Debug, Args)]
-#[command(after_help = "Example:\n  \
-    kanjo wallets-manager init --data ./manager --genesis ./bank/genesis.json\n\n\
-    The key signs for every customer, so back it up: without it, their money cannot be moved.")]
-pub struct InitArgs {
-    #[command(flatten)]
-    data: DataArg,
-    /// Genesis file of the ledger, from a source that you trust.
-    #[arg(long, value_name = "FILE")]
-    genesis: PathBuf,
-    /// Use this key: the name or path of an encrypted key file, which is copied, or the PKCS#11 URI
-    /// of a key from 'kanjo key new'. By default an encrypted key file is generated.
-    #[arg(long, value_name = "KEY")]
-    key: Option<String>,
 }
 
 /// Options of `kanjo wallets-manager serve`.
@@ -115,6 +87,13 @@ pub struct ServeArgs {
     /// TLS: see 'kanjo tls init'.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8490", value_parser = parse_listen)]
     listen: SocketAddr,
+    /// Use the node that runs in this directory on this machine, in place of --node and its
+    /// credential.
+    #[arg(long, value_name = "DIR")]
+    ledger: Option<PathBuf>,
+    /// If the default port is taken, use the next free one. For 'kanjo dev'.
+    #[arg(long, hide = true)]
+    or_next_port: bool,
     #[command(flatten)]
     access: AccessArgs,
     #[command(flatten)]
@@ -154,9 +133,8 @@ pub struct SigningLimitArgs {
 /// Runs `kanjo wallets-manager`.
 pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliResult {
     match command {
-        WalletsManagerCommand::Init(args) => init(ctx, args),
+        WalletsManagerCommand::Init(args) => init::init(ctx, args),
         WalletsManagerCommand::Serve(args) => serve(ctx, args),
-        WalletsManagerCommand::Dev(args) => dev(ctx, args),
         WalletsManagerCommand::Limit(args) => limit(ctx, args),
         WalletsManagerCommand::Webhook(args) => webhook::webhook(ctx, args),
         WalletsManagerCommand::RotateKey(args) => rotation::rotate_key(ctx, args),
@@ -169,59 +147,14 @@ pub fn wallets_manager(ctx: &Context, command: &WalletsManagerCommand) -> CliRes
     }
 }
 
-fn init(ctx: &Context, args: &InitArgs) -> CliResult {
-    let directory = Directory::new(&args.data.data);
-    let genesis = read_genesis(&args.genesis)?;
-    if directory.path().read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(
-            CliError::file(directory.path(), "it is not empty").hint("choose another --data")
-        );
-    }
-    let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
-    let public = match &uri {
-        Some(uri) => ctx.public_key(uri)?,
-        None => save_key(ctx, &directory, args.key.as_deref())?,
-    };
-    directory.create(&genesis, public, uri)?;
-    let user = UserId::derive(genesis.chain_id(), &Access::Single(public), 0);
-    let treasury = WalletId::derive(genesis.chain_id(), user, 0);
-    let data = directory.path().display();
-    let kanjo = ctx.program_with_home();
-    let json =
-        json!({ "data": directory.path(), "public": public, "user": user, "treasury": treasury });
-    ctx.output(&json, || {
-        say!("Created a Wallets Manager in {}.", bold(&data.to_string()));
-        say!("  public    {public}");
-        say!("  user      {user}");
-        say!("  treasury  {treasury}");
-        say!();
-        say!(
-            "{}",
-            dim("Next, as an operator, register it and lift its quotas; then add a client:")
-        );
-        say!("  {kanjo}user create manager --key {public} --with-wallet --sponsor operator");
-        say!(
-            "  {kanjo}user quota manager --set users=unlimited --set storage_bytes=unlimited \
-            --set log_bytes=unlimited --set attributes=unlimited"
-        );
-        say!("  {kanjo}api-key create shop --data {data} --scope submit,read-all,fund");
-        say!("  {kanjo}wallets-manager serve --data {data}");
-    })
-}
-
-/// Stores a copy of the key `given`, or else a new key, in the directory.
-fn save_key(ctx: &Context, directory: &Directory, given: Option<&str>) -> CliResult<PublicKey> {
-    let key = match given {
-        Some(given) => ctx.key(given)?.renamed(KEY_NAME)?,
-        None => {
-            let passphrase = ctx.new_passphrase(KEY_NAME)?;
-            let protection = Protection::Passphrase(&passphrase, KdfCost::default());
-            KeyFile::generate(KEY_NAME, KeyKind::Ed25519, protection)?
-        }
-    };
-    require_encrypted(&key)?;
-    KeyStore::new(directory.path()).save(&key)?;
-    Ok(key.public())
+/// Returns a path as the settings keep it. One inside the directory is relative, so that the
+/// directory can be copied.
+fn relative_to(directory: &Directory, path: &Path) -> CliResult<PathBuf> {
+    let absolute =
+        |path: &Path| std::path::absolute(path).map_err(|error| CliError::file(path, error));
+    let path = absolute(path)?;
+    let base = absolute(directory.path())?;
+    Ok(path.strip_prefix(base).unwrap_or(&path).to_owned())
 }
 
 fn require_encrypted(key: &KeyFile) -> CliResult {
@@ -250,18 +183,12 @@ fn keyring_error(error: KeyringError) -> CliError {
     }
 }
 
-fn bind(address: SocketAddr, option: &str) -> CliResult<TcpListener> {
-    TcpListener::bind(address).map_err(|error| {
+fn bind(args: &ServeArgs) -> CliResult<TcpListener> {
+    let address = args.listen;
+    let near = args.or_next_port.then(|| bind_near(address.port())).flatten();
+    near.map_or_else(|| TcpListener::bind(address), Ok).map_err(|error| {
         CliError::new("start", format!("the Wallets Manager can't listen at {address}: {error}"))
-            .hint(format!("choose another address: {option} 127.0.0.1:0"))
-    })
-}
-
-fn start(config: Config, listener: TcpListener) -> CliResult<Server> {
-    Server::start(config, listener).map_err(|error| match error {
-        StartError::Files(error) => error.into(),
-        StartError::Node(error) => error.into(),
-        StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
+            .hint("choose another address: --listen 127.0.0.1:0")
     })
 }
 
@@ -270,22 +197,30 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let limits = args.limits.limits()?;
     let passphrase = passphrase(ctx, &directory.settings()?.keys())?;
     let keyring = Keyring::open(directory, passphrase).map_err(keyring_error)?;
-    let client = ctx.client()?;
+    let client = ctx.admin_client(args.ledger.as_deref())?;
+    let nodes = args.ledger.as_ref().map_or(ctx.node_url(), |_| client.url()).to_owned();
     let policy = kanjo_cli_kit::proven::policy()?;
     let access = args.access.config();
-    log_to_stderr();
+    match args.ledger.is_some() && args.stop_with_stdin {
+        true => log_as_child(),
+        false => log_to_stderr(),
+    }
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let config = Config { keyring, client, policy, access, limits };
-    let server = start(config, bind(args.listen, "--listen")?)?;
+    let server = Server::start(config, bind(args)?).map_err(|error| match error {
+        StartError::Files(error) => error.into(),
+        StartError::Node(error) => error.into(),
+        StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
+    })?;
     let api = server.url();
     let user = server.user();
     if ctx.json {
-        line(&json!({ "api": api, "user": user, "nodes": ctx.node_url() }).to_string());
+        line(&json!({ "api": api, "user": user, "nodes": nodes }).to_string());
     } else {
         say!("Wallets Manager running on {}.", bold(&args.data.data.display().to_string()));
         say!("  API    {api}/v1, described at {api}/docs");
         say!("  user   {user}");
-        say!("  nodes  {}", ctx.node_url());
+        say!("  nodes  {nodes}");
     }
     shutdown.wait();
     drop(server);
@@ -336,70 +271,4 @@ fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
         }
         table.print();
     })
-}
-
-/// Options that `kanjo dev` passes to its Wallets Manager.
-#[derive(Debug, Args)]
-pub struct DevArgs {
-    /// Data directory of the running node.
-    #[arg(long, value_name = "DIR")]
-    data: PathBuf,
-    /// Listen address [default: 127.0.0.1:8490, or the next free port].
-    #[arg(long, value_name = "ADDR")]
-    listen: Option<SocketAddr>,
-    /// Stop when standard input closes.
-    #[arg(long)]
-    stop_with_stdin: bool,
-}
-
-/// Serves as the operator of a development ledger, without writing to that ledger. Announces no
-/// address, and exits, if the home directory lacks the operator's unencrypted key.
-fn dev(ctx: &Context, DevArgs { data, listen, stop_with_stdin }: &DevArgs) -> CliResult {
-    kanjo_cli_kit::server::log_as_child();
-    let shutdown = ShutdownSignal::listen(*stop_with_stdin)?;
-    let listener = match listen {
-        Some(address) => bind(*address, "--wallets")?,
-        None => bind_near(PORT_DEFAULT).ok_or_else(|| CliError::new("start", "no port is free"))?,
-    };
-    let genesis = read_genesis(&data.join("genesis.json"))?;
-    let is_operator = |key: &KeyFile| {
-        let user = UserId::derive(genesis.chain_id(), &Access::Single(key.public()), 0);
-        !key.is_encrypted() && genesis.user_id(OPERATOR) == Some(user)
-    };
-    let Some(key) = ctx.home.keys().load(OPERATOR).ok().filter(is_operator) else {
-        note("note: no Wallets Manager: the home directory lacks the operator's unencrypted key");
-        line("{}");
-        return Ok(());
-    };
-    let directory = Directory::new(data.join("wallets"));
-    let key_file = directory.path().join("api.key");
-    if !directory.exists() {
-        directory.create(&genesis, key.public(), None)?;
-    }
-    let mut files = Files::open(&[directory.path().to_owned()], &[])?;
-    if files.files.iter().all(|(_, file)| file.all().is_empty()) {
-        let api_key = ApiKey::generate()?;
-        let scopes = Scopes::of(&[
-            Scope::Submit,
-            Scope::ReadAll,
-            Scope::Fund,
-            Scope::Administer,
-            Scope::Monitor,
-        ]);
-        files.add(&Credential::new("dev", api_key.fingerprint(), scopes))?;
-        api_key.write(&key_file)?;
-        files.write()?;
-    }
-    // This unlocks the credentials, which `kanjo api-key` edits while the manager runs.
-    drop(files);
-    let key = KeySource::File(key).open()?;
-    let client = admin_client(data)?;
-    let keyring = Keyring::with_key(directory, key).map_err(keyring_error)?;
-    let policy = Default::default();
-    let access = AccessConfig::default();
-    let limits = Default::default();
-    let server = start(Config { keyring, client, policy, access, limits }, listener)?;
-    line(&json!({ "api": server.url(), "key_file": key_file }).to_string());
-    shutdown.wait();
-    Ok(())
 }

@@ -124,7 +124,7 @@ sql:
 # Further Deployments, by the name of their directory in the site. For example:
 #   wallets:
 #     kind: wallets-manager    # or events, relay, bank, mirror
-#     args: [--passphrase-file=passphrase]
+#     args: [--allow-origin=https://ledger.example]
 #     storage: 1Gi
 #     resources: {}
 #   feed:

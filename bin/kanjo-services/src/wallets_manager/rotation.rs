@@ -1,6 +1,6 @@
 //! `kanjo wallets-manager rotate-key` and `key-status`.
 
-use super::{DataArg, keyring_error, passphrase, require_encrypted};
+use super::{DataArg, keyring_error, passphrase, relative_to, require_encrypted};
 use clap::Args;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
@@ -15,7 +15,7 @@ use kanjo_wallets::directory::{Directory, KeyEntry};
 use kanjo_wallets::rotation::{self, Options, Report, RotationError};
 use serde_json::json;
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Interval between lines of progress.
@@ -56,16 +56,6 @@ pub struct RotateKeyArgs {
     /// Rotate at most N customers per second [default: no limit].
     #[arg(long, value_name = "N")]
     rate: Option<NonZeroU32>,
-}
-
-/// Returns a path as the settings keep it. One inside the directory is relative, so that the
-/// directory can be copied.
-fn relative_to(directory: &Directory, path: &Path) -> CliResult<PathBuf> {
-    let absolute =
-        |path: &Path| std::path::absolute(path).map_err(|error| CliError::file(path, error));
-    let path = absolute(path)?;
-    let base = absolute(directory.path())?;
-    Ok(path.strip_prefix(base).unwrap_or(&path).to_owned())
 }
 
 /// Opens the directory's keys, and adds the new one to them.

@@ -4,7 +4,7 @@ use super::DataArg;
 use crate::events::{DeliveryArgs, Start, parse_start, relay_error};
 use clap::Args;
 use kanjo_api::events::EventId;
-use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::say;
@@ -12,6 +12,7 @@ use kanjo_events::Cursor;
 use kanjo_wallets::directory::Directory;
 use kanjo_wallets::webhooks::{Webhook, WebhookError, WebhookSettings};
 use serde_json::json;
+use std::path::PathBuf;
 
 /// Options of `kanjo wallets-manager webhook`.
 #[derive(Debug, Args)]
@@ -108,6 +109,27 @@ fn save(
         say!("  secret  {secret}");
         say!("{}", dim("The receiver verifies each request with this secret."));
     })
+}
+
+/// Points the webhook `default` at `url`, and returns the file of its secret. One that exists keeps
+/// all its other settings.
+pub(super) fn set_default(
+    directory: &Directory,
+    session: &Session,
+    url: &str,
+) -> CliResult<PathBuf> {
+    let webhook = Webhook::named(directory, "default").map_err(webhook_error)?;
+    let mut settings = if webhook.exists() {
+        webhook.settings().map_err(webhook_error)?
+    } else {
+        let (status, defaults) = (&session.status, DeliveryArgs::default());
+        let after = EventId::end_of_block(status.height).in_timeline(status.timeline);
+        let (endpoint, delivery) = (defaults.endpoint(url), defaults.webhook_options());
+        WebhookSettings { endpoint, types: Vec::new(), after, delivery }
+    };
+    url.clone_into(&mut settings.endpoint.url);
+    webhook.save(directory, &settings).map_err(webhook_error)?;
+    Ok(webhook.secret_file())
 }
 
 fn list(ctx: &Context, directory: &Directory) -> CliResult {

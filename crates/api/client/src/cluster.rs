@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::{Accept, RequestBody, TransportError};
 use kanjo_api::access::{
-    CreateKeyRequest, CreatedKey, CredentialPage, CredentialRevocation, CredentialView,
+    CreateKeyRequest, CreatedKey, CredentialPage, CredentialRevocation, CredentialView, Identity,
 };
 use kanjo_api::cluster::{ClusterStatus, LeaveRequest, LeaveResponse, TablesResponse};
 use kanjo_api::health::{ClockStatus, ConfirmClockRequest};
@@ -18,6 +18,14 @@ impl Client {
     /// Any [`ClientError`].
     pub fn cluster(&self) -> Result<ClusterStatus, ClientError> {
         self.transport.get_json("/v1/cluster")
+    }
+
+    /// Fetches the name and the scopes of this client's credential.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn identity(&self) -> Result<Identity, ClientError> {
+        self.transport.get_json("/v1/identity")
     }
 
     /// Fetches the roots of all tables at exactly `height`. If the node has not reached that

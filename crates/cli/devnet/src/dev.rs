@@ -1,29 +1,32 @@
 //! `kanjo dev`: runs a single-node development ledger on this machine.
 
 use crate::demo::sample::{EMONEY, Sample};
-use crate::wallets::{DevWallets, DevWalletsArgs};
 use clap::Args;
 use kanjo_cli_kit::connect::admin_client;
 use kanjo_cli_kit::context::{Context, NODE_DEFAULT};
 use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::external::{BUILD_COMMAND, Binary};
 use kanjo_cli_kit::home::{AddressBook, Home};
-use kanjo_cli_kit::output::text::{bold, dim, grouped};
+use kanjo_cli_kit::output::text::{bold, dim, grouped, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::{DevServeArgs, Sql};
 use kanjo_cli_operate::crypto::CryptoArgs;
 use kanjo_cli_operate::init::{development_plan, save_genesis_names};
-use kanjo_cli_operate::node::{ListenArgs, run_until_shutdown, start, wait_while};
+use kanjo_cli_operate::node::wallets::{Wallets, WalletsArgs};
+use kanjo_cli_operate::node::{ListenArgs, abandon_start, run_until_shutdown, start, wait_while};
 use kanjo_cli_operate::sign_up::development_sponsor;
 use kanjo_cli_operate::split::SplitArgs;
-use kanjo_cli_operate::web::browser_url;
+use kanjo_cli_operate::web::{WebApp, browser_url};
 use kanjo_node::RunningNode;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
 /// The downtime that needs no confirmation of the clock: a development ledger often rests for days.
 const DOWNTIME_MAX_MS: u64 = 90 * 86_400_000;
+/// The money in the treasury of a new ledger's Wallets Manager.
+const TREASURY: &str = "JPY=1000000";
 
 /// Options of `kanjo dev`.
 #[derive(Debug, Args)]
@@ -44,7 +47,11 @@ pub struct DevArgs {
     #[command(flatten)]
     sql: DevServeArgs,
     #[command(flatten)]
-    wallets: DevWalletsArgs,
+    wallets: WalletsArgs,
+    /// Do not start the Wallets Manager, which by default listens at 127.0.0.1:8490 or the next
+    /// free port.
+    #[arg(long, conflicts_with_all = ["wallets", "webhook"])]
+    no_wallets: bool,
     #[command(flatten)]
     crypto: CryptoArgs,
 }
@@ -69,45 +76,57 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     config.sponsor = development_sponsor(ctx);
     config.downtime_max_ms = DOWNTIME_MAX_MS;
     config.sql_planner = sql.planner();
-    let has_web = config.web.is_built();
+    let web = config.web.clone();
     let node = start(config, &mut sql)?;
     let start_clients = || {
-        let wallets = args.wallets.start(ctx, &args.data)?;
+        let wallets = start_wallets(ctx, args, is_new, (node.url(), &web))?;
         let sample = || Sample::start(ctx, admin_client(&args.data)?, node.chain());
         CliResult::Ok((wallets, args.sample.then(sample).transpose()?))
     };
     let (mut wallets, sample) = match start_clients() {
         Ok(clients) => clients,
-        Err(error) => {
-            drop(sql);
-            let _ = node.stop();
-            return Err(error);
-        }
+        Err(error) => return Err(abandon_start(node, sql, error)),
     };
     // Install the signal handlers before announcing readiness, so that an immediate signal still
     // causes a clean shutdown.
     let shutdown = ShutdownSignal::listen(false)?;
     let book = ctx.home.book(node.chain())?;
-    announce(ctx, args, &node, &sql, wallets.as_ref(), has_web, &book, is_new);
-    let mut health = Ok(());
-    wait_while(&node, &shutdown, || {
-        health = wallets.as_mut().map_or(Ok(()), DevWallets::check_running);
-        health.is_ok()
-    });
-    // The clients stop first, so that the node can still answer their requests in flight.
-    drop((wallets, sample));
-    // A service manager signals all processes at once, and then the manager may exit first.
-    if health.is_err() && !shutdown.is_requested() {
-        drop(sql);
-        let _ = node.stop();
-        return health;
-    }
-    run_until_shutdown(node, sql, &shutdown, |_| {})?;
+    announce(ctx, args, &node, &sql, wallets.as_ref(), web.is_built(), &book, is_new);
+    wait_while(&node, &shutdown, || wallets.as_mut().is_none_or(|it| it.check_running().is_ok()));
+    drop(sample);
+    run_until_shutdown(node, sql, wallets, &shutdown, |_| {})?;
     if !ctx.json {
         say!();
         say!("Stopped. Run 'kanjo dev' again to resume.");
     }
     Ok(())
+}
+
+/// Starts the Wallets Manager, unless it is disabled, or is neither built nor asked for, or the
+/// home directory lacks the key with which to set it up.
+fn start_wallets(
+    ctx: &Context,
+    args: &DevArgs,
+    is_new: bool,
+    console: (&str, &WebApp),
+) -> CliResult<Option<Wallets>> {
+    let is_asked_for = args.wallets.wallets.is_some() || args.wallets.webhook.is_some();
+    if args.no_wallets {
+        return Ok(None);
+    } else if !is_asked_for && Binary::Services.path().is_err() {
+        note(&format!("note: no Wallets Manager: to add it, run '{BUILD_COMMAND}' and restart"));
+        return Ok(None);
+    }
+    let options = Vec::from_iter(is_new.then(|| format!("--fund={TREASURY}")));
+    match args.wallets.start(ctx, &args.data, &options, console) {
+        Err(error) if ["no_key", "passphrase_needed"].contains(&&*error.code) => {
+            note(
+                "note: no Wallets Manager: the home directory lacks the operator's unencrypted key",
+            );
+            Ok(None)
+        }
+        started => started.map(Some),
+    }
 }
 
 fn create(ctx: &Context, data: &Path) -> CliResult {
@@ -120,7 +139,7 @@ fn announce(
     args: &DevArgs,
     node: &RunningNode,
     sql: &Sql,
-    wallets: Option<&DevWallets>,
+    wallets: Option<&Wallets>,
     has_web: bool,
     book: &AddressBook,
     is_new: bool,
@@ -155,7 +174,7 @@ fn announce(
     }
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     say!("  Ethereum  {api}/v1/eth, the JSON-RPC URL for ethers, viem and Foundry");
-    if let Some(DevWallets { url, key_file, .. }) = wallets {
+    if let Some(Wallets { url, key_file, .. }) = wallets {
         let key_file = key_file.display();
         say!("  wallets   {url}/v1, described at {url}/docs; API key in {key_file}");
     }

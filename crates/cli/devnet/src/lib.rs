@@ -7,7 +7,7 @@
 //! | `launch` | a cluster's nodes and sentinels as child processes |
 //! | `load` | the load generator |
 //! | `demo` | `kanjo demo`, and the sample economy |
-//! | `wallets`, `dev` | `kanjo dev` and its Wallets Manager |
+//! | `dev` | `kanjo dev` |
 //! | `cluster_dev` | `kanjo cluster dev` |
 #![forbid(unsafe_code)]
 
@@ -16,4 +16,3 @@ pub mod demo;
 pub mod dev;
 pub mod launch;
 pub mod load;
-mod wallets;

@@ -5,7 +5,7 @@
 //! `#[global_allocator] static ALLOCATOR: Allocator = Allocator;` and calls [`configure`] first in
 //! `main`.
 
-use kanjo_limits::Memory;
+pub use kanjo_limits::Memory;
 pub use mimalloc::MiMalloc as Allocator;
 
 /// `mi_option_purge_delay`: milliseconds until free memory is returned to the operating system.

@@ -258,6 +258,11 @@ impl Context {
         Ok(Passphrase::new((*first).clone())?)
     }
 
+    /// Returns the file that `--passphrase-file` names.
+    pub fn passphrase_file(&self) -> Option<&Path> {
+        self.passphrase_file.as_deref()
+    }
+
     fn given_passphrase(&self) -> CliResult<Option<Passphrase>> {
         if let Some(path) = &self.passphrase_file {
             let text = read_text(path, SETTINGS_BYTES_MAX)?;

@@ -4,6 +4,7 @@ use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::output::text::{Align, Table, utc};
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
+use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE};
 use kanjo_auth::{AuthDir, Credential, Credentials};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -50,6 +51,11 @@ impl Files {
         Ok(Self { files: files.collect::<CliResult<_>>()?, _locks })
     }
 
+    /// Returns whether no file has ever had a credential.
+    pub fn is_empty(&self) -> bool {
+        self.files.iter().all(|(_, file)| file.all().is_empty())
+    }
+
     /// Adds a credential to all files, in memory.
     pub fn add(&mut self, credential: &Credential) -> CliResult {
         Ok(self.files.iter_mut().try_for_each(|(_, file)| file.add(credential.clone()))?)
@@ -71,11 +77,36 @@ impl Files {
     }
 }
 
+/// Returns whether `dir` belongs to a service that has clients of its own.
+pub fn is_service(dir: &Path) -> bool {
+    let settings = [WALLETS_MANAGER_FILE, BANK_LINK_FILE, CORE_BANK_FILE];
+    settings.iter().any(|file| dir.join(file).exists())
+}
+
+/// Returns `dir` and the directories in it that belong to a member or a gateway.
+pub fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
+    let has_auth = |dir: &Path| AuthDir::of(dir).path().is_dir();
+    if !has_auth(dir) && !dir.join("genesis.json").exists() {
+        let message =
+            format!("{} is not the directory of a node, gateway or cluster", dir.display());
+        return Err(CliError::new("no_ledger", message).hint("check --data"));
+    }
+    let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
+    let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
+    // A credential for the ledger must not gain rights at a service in its directory.
+    let inside = inside.filter(|path| has_auth(path) && !is_service(path));
+    let inside: BTreeSet<PathBuf> = inside.collect();
+    Ok([dir.to_owned()].into_iter().chain(inside).collect())
+}
+
 /// Returns what an entry says besides its time, event and client.
 fn detail(entry: &AuditEntry) -> Option<String> {
     let Some(transaction) = entry.transaction else { return entry.detail.clone() };
     let kinds = entry.kinds.iter().map(|kind| format!("{kind} "));
-    let paid = entry.paid.iter().map(|paid| format!("{} of token {} ", paid.amount, paid.token));
+    let paid = entry
+        .paid
+        .iter()
+        .map(|paid| format!("{} smallest units of token {} ", paid.amount, paid.token));
     Some(kinds.chain(paid).chain([format!("in {transaction}")]).collect())
 }
 

@@ -4,10 +4,10 @@
 
 use clap::{Args, Subcommand};
 use kanjo_api::access::{CreateKeyRequest, CredentialRevocation, CredentialView};
-use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE, write_private};
+use kanjo_auth::files::{WALLETS_MANAGER_FILE, write_private};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes, now_ms, pki, url_token};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::credentials::{Files, audit};
+use kanjo_cli_kit::credentials::{Files, audit, is_service, server_dirs};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{chain_file, read_genesis};
 use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, note, parse_when, utc};
@@ -115,27 +115,6 @@ pub struct CreateArgs {
     /// JSON-RPC accepts it.
     #[arg(long, conflicts_with = "certificate")]
     url_token: bool,
-}
-
-fn is_service(dir: &Path) -> bool {
-    let settings = [WALLETS_MANAGER_FILE, BANK_LINK_FILE, CORE_BANK_FILE];
-    settings.iter().any(|file| dir.join(file).exists())
-}
-
-/// Returns `dir` and the directories in it that belong to a member or a gateway.
-pub(crate) fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
-    let has_auth = |dir: &Path| AuthDir::of(dir).path().is_dir();
-    if !has_auth(dir) && !dir.join("genesis.json").exists() {
-        let message =
-            format!("{} is not the directory of a node, gateway or cluster", dir.display());
-        return Err(CliError::new("no_ledger", message).hint("check --data"));
-    }
-    let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
-    let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
-    // A credential for the ledger must not gain rights at a service in its directory.
-    let inside = inside.filter(|path| has_auth(path) && !is_service(path));
-    let inside: BTreeSet<PathBuf> = inside.collect();
-    Ok([dir.to_owned()].into_iter().chain(inside).collect())
 }
 
 /// Returns the directories of nodes among `dirs`. A cluster's own directory may have a genesis too.

@@ -171,6 +171,12 @@ pub struct ContinuousArgs {
 }
 
 impl ContinuousArgs {
+    /// Generates the keys of a new ledger's backup, if it has one and its key does not exist yet.
+    /// Returns the path of the restore key then.
+    pub(crate) fn generate_missing_keys(&self) -> CliResult<Option<PathBuf>> {
+        self.backup_key.as_deref().filter(|key| !key.exists()).map(generate_keys).transpose()
+    }
+
     /// Starts the continuous backup, if one is configured, and adds its metrics to `config`.
     pub fn start(&self, config: &mut Config) -> CliResult<Option<ContinuousBackup>> {
         let Some((to, key)) = self.backup_to.clone().zip(self.backup_key.as_ref()) else {
@@ -340,19 +346,25 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     })
 }
 
-fn keygen(ctx: &Context, dir: &Path) -> CliResult {
-    let backup = dir.join("backup.key");
-    let restore = dir.join("restore.key");
-    if let Some(existing) = [&backup, &restore].into_iter().find(|path| path.exists()) {
+/// Writes a new backup key to `backup`, and its restore key beside it. Returns the latter's path.
+fn generate_keys(backup: &Path) -> CliResult<PathBuf> {
+    let restore = backup.with_file_name("restore.key");
+    if let Some(existing) = [backup, &restore].into_iter().find(|path| path.exists()) {
         let message = format!("{} exists, and a key is never overwritten", existing.display());
         return Err(CliError::new("already_exists", message).hint("choose another directory"));
     }
-    if !dir.exists() {
+    if let Some(dir) = backup.parent().filter(|dir| !dir.as_os_str().is_empty() && !dir.exists()) {
         private_dir(dir)?;
     }
     let key = RestoreKey::generate().map_err(repository_error)?;
     write_private(&restore, key.encode().as_bytes())?;
-    write_private(&backup, key.backup_key().encode().as_bytes())?;
+    write_private(backup, key.backup_key().encode().as_bytes())?;
+    Ok(restore)
+}
+
+fn keygen(ctx: &Context, dir: &Path) -> CliResult {
+    let backup = dir.join("backup.key");
+    let restore = generate_keys(&backup)?;
     ctx.output(&json!({ "backup_key": backup, "restore_key": restore }), || {
         say!("Generated two keys.");
         say!("  {}  for every node", backup.display());

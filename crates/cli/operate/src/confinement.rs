@@ -37,7 +37,7 @@ pub struct ConfinementArgs {
     /// Confine the node with Landlock to its data, archive and backup directories, and to reading
     /// system files. Warns if the kernel has no Landlock.
     #[arg(long)]
-    confine: bool,
+    pub(crate) confine: bool,
     /// Let a confined node also read this file or directory. Can be repeated.
     #[arg(long, value_name = "PATH", requires = "confine")]
     confine_read: Vec<PathBuf>,

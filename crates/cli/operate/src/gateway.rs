@@ -57,7 +57,7 @@ pub fn gateway(ctx: &Context, args: &GatewayArgs) -> CliResult {
     let mut config = Config::new(args.nodes.clone());
     if let Some(data) = &args.data {
         // A mistyped directory must not become a gateway without credentials.
-        crate::api_key::server_dirs(data)?;
+        kanjo_cli_kit::credentials::server_dirs(data)?;
     }
     (config.listen, config.data) = (args.listen, args.data.clone());
     config.access = args.access.config();

@@ -26,6 +26,8 @@ use zeroize::Zeroizing;
 
 /// Number of decimal places of VSM.
 pub const VSM_DECIMALS: u8 = 6;
+/// Initial VSM balance of the operator, in tokens, unless an option gives another.
+const SUPPLY_DEFAULT: &str = "1000000000";
 /// Initial VSM balance of a development ledger's operator, in tokens.
 const DEVELOPMENT_SUPPLY: u128 = 1_000_000;
 
@@ -61,7 +63,7 @@ pub struct InitArgs {
     quotas: Vec<QuotaArg>,
     /// The operator's initial balance of VSM, in tokens. VSM is the ledger's own token, which
     /// nobody can freeze, so do not use it for customers' money.
-    #[arg(long, value_name = "AMOUNT", default_value = "1000000000")]
+    #[arg(long, value_name = "AMOUNT", default_value = SUPPLY_DEFAULT)]
     vsm_supply: String,
     #[command(flatten)]
     rules: RuleArgs,
@@ -283,28 +285,44 @@ pub fn wallet_with_vsm(owner: &str, vsm: Amount) -> GenesisWallet {
     GenesisWallet { owner: owner.to_owned(), number: 0, balances }
 }
 
-/// Runs `kanjo init`.
-pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
-    let supply = Amount::parse_decimal(&args.vsm_supply, VSM_DECIMALS)
+/// Returns the plan of a ledger for `dir` with the default rules, whose first operator holds
+/// `supply` VSM. Fails if `dir` has a ledger, before a key is generated.
+fn plan_for(
+    dir: &Path,
+    name: &str,
+    supply: &str,
+    operators: impl FnOnce() -> CliResult<Vec<(String, Access)>>,
+) -> CliResult<GenesisPlan> {
+    let supply = Amount::parse_decimal(supply, VSM_DECIMALS)
         .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
-    if args.dir.join("genesis.json").exists() {
-        let dir = args.dir.display();
+    if dir.join("genesis.json").exists() {
+        let dir = dir.display();
         let fail = CliError::new("already_exists", format!("{dir} already contains a ledger"));
         return Err(fail
             .hint(format!("run it with 'kanjo node --data {dir}', or choose another directory")));
     }
-    let operators = operators(ctx, &args.operators, args.no_passphrase)?;
-    let (first, _) = operators.first().ok_or_else(|| CliError::usage("no operator"))?;
-    let first = first.clone();
-    let mut plan = GenesisPlan::new(&args.name, operators)?;
+    let mut plan = GenesisPlan::new(name, operators()?)?;
+    let (first, _) = plan.operators.first().ok_or_else(|| CliError::usage("no operator"))?;
+    (plan.tokens, plan.wallets) = (vec![vsm(first)], vec![wallet_with_vsm(first, supply)]);
+    Ok(plan)
+}
+
+/// Returns the plan that `kanjo init` follows if it is given no options but the name.
+pub(crate) fn default_plan(ctx: &Context, dir: &Path, name: &str) -> CliResult<GenesisPlan> {
+    plan_for(dir, name, SUPPLY_DEFAULT, || operators(ctx, &[], false))
+}
+
+/// Runs `kanjo init`.
+pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
+    let operators = || operators(ctx, &args.operators, args.no_passphrase);
+    let mut plan = plan_for(&args.dir, &args.name, &args.vsm_supply, operators)?;
+    let first = plan.operators.first().map(|(name, _)| name.clone()).unwrap_or_default();
     plan.open_registration = args.open_registration;
     plan.open_tokens = args.open_tokens;
     for QuotaArg { resource, limit } in &args.quotas {
         *plan.quotas.get_mut(*resource) = limit.unwrap_or_else(|| Quotas::DEFAULT.get(*resource));
     }
     args.rules.apply(&mut plan);
-    plan.tokens = vec![vsm(&first)];
-    plan.wallets = vec![wallet_with_vsm(&first, supply)];
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
     let chain = genesis.chain_id();

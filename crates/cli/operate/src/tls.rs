@@ -70,7 +70,7 @@ pub fn tls(ctx: &Context, command: &TlsCommand) -> CliResult {
 fn init(ctx: &Context, data: &Path, hosts: &[String], ca: Option<&Path>, days: u32) -> CliResult {
     pki::check_hosts(hosts)?;
     // A mistyped directory must not get an authority of its own.
-    crate::api_key::server_dirs(ca.unwrap_or(data))?;
+    kanjo_cli_kit::credentials::server_dirs(ca.unwrap_or(data))?;
     let dir = AuthDir::create(data)?;
     Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?.issue(&dir, hosts, days)?;
     let certificate = dir.certificate();

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use toml_edit::{Document, Value};
 
 /// Options that describe one start, and would be wrong at the next.
-const COMMAND_LINE_ONLY: [&str; 2] = ["confirm-clock", "stop-with-stdin"];
+const COMMAND_LINE_ONLY: [&str; 3] = ["confirm-clock", "init", "stop-with-stdin"];
 /// Maximum size of a configuration file, which may be a device or a pipe without an end.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 

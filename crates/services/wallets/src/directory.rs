@@ -8,6 +8,7 @@
 //! DIR/audit-rotation/        the audit log of the signatures that rotated the key
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
 //! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
+//! DIR/api.key, node.key      its first API key, and its own for the nodes
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
@@ -89,7 +90,9 @@ impl Settings {
         self.new_keys.last().map_or(self.public_key, |key| key.public_key)
     }
 
-    fn first_key(&self) -> PublicKey {
+    /// Returns the key from which the id of the manager's user derives.
+    #[must_use]
+    pub fn first_key(&self) -> PublicKey {
         self.former_keys.first().copied().unwrap_or(self.public_key)
     }
 
@@ -204,18 +207,14 @@ impl Directory {
     ///
     /// # Errors
     /// Returns [`AuthError`] if it cannot be written.
-    pub fn create(
-        &self,
-        genesis: &Genesis,
-        public_key: PublicKey,
-        pkcs11: Option<String>,
-    ) -> Result<(), AuthError> {
+    pub fn create(&self, genesis: &Genesis, key: KeyEntry) -> Result<(), AuthError> {
+        let KeyEntry { public_key, pkcs11, passphrase_file } = key;
         AuthDir::create(&self.0)?;
         write(&self.0.join("genesis.json"), genesis)?;
         let settings = Settings {
             public_key,
             pkcs11,
-            passphrase_file: None,
+            passphrase_file,
             new_keys: Vec::new(),
             former_keys: Vec::new(),
             abandoned: BTreeSet::new(),

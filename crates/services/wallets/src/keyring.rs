@@ -107,19 +107,6 @@ impl Keyring {
         Ok(Self { directory, passphrase, loaded })
     }
 
-    /// Creates the keyring of a directory whose only key is kept elsewhere.
-    ///
-    /// # Errors
-    /// Returns [`KeyringError`] if the settings are unusable or name another key.
-    pub fn with_key(directory: Directory, key: SigningKey) -> Result<Self, KeyringError> {
-        let (version, settings) = (directory.settings_version(), directory.settings()?);
-        if settings.newest_key() != key.public() {
-            return Err(KeyringError::WrongKey(directory.path().to_owned(), settings.newest_key()));
-        }
-        let loaded = Mutex::new((version, Snapshot::new(settings, vec![Arc::new(key)])));
-        Ok(Self { directory, passphrase: None, loaded })
-    }
-
     /// Returns the public key at a PKCS#11 URI. `pin_file` is as in a [`KeyEntry`].
     ///
     /// # Errors

@@ -34,4 +34,4 @@ mod server;
 pub mod webhooks;
 
 pub use keyring::{Keyring, KeyringError};
-pub use server::{Config, PORT_DEFAULT, Server, StartError};
+pub use server::{Config, Server, StartError};

@@ -18,8 +18,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// The port on which a Wallets Manager listens by default.
-pub const PORT_DEFAULT: u16 = 8490;
 /// Maximum time for which a node that does not respond delays the start.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -3,6 +3,7 @@
 pub mod block;
 mod chain_graph;
 mod effects;
+mod going_live;
 pub mod proof;
 pub mod statement;
 pub mod status;

@@ -1,12 +1,16 @@
 //! `kanjo status`, `kanjo alerts` and `kanjo genesis`: show a node's state and fetch its genesis.
 
+use super::going_live;
 use clap::Args;
+use kanjo_api::Status;
 use kanjo_api::health::{ClockStatus, Problem};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
 use kanjo_cli_kit::say;
+use kanjo_client::Client;
+use serde::Serialize;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -21,42 +25,65 @@ pub struct GenesisArgs {
     out: Option<PathBuf>,
 }
 
+/// The JSON form of `kanjo status`.
+#[derive(Serialize)]
+struct Report<'a> {
+    #[serde(flatten)]
+    status: &'a Status,
+    /// Null unless the node is ready.
+    warnings: Option<&'a [Problem]>,
+}
+
 /// Runs `kanjo status`.
 pub fn status(ctx: &Context) -> CliResult {
     let client = ctx.client()?;
     let status = client.status()?;
-    ctx.output(&status, || {
-        say!("{} at {}", bold(&status.ledger), client.url());
-        let state = if status.state == "running" { green("running") } else { red(&status.state) };
-        say!("  state         {state}, kanjo {}", status.version);
-        print_health(status.not_ready.as_ref(), &status.clock, 14);
-        say!("  chain         {}", status.chain);
-        say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
-        say!("  header        {}", status.header_hash);
-        if let Some(restore) = status.restores.last() {
-            let (timeline, height) = (restore.timeline, grouped(restore.height));
-            say!("  timeline      {timeline}, since a restore to block {height}");
-        }
-        say!("  transactions  {}", grouped(status.transactions));
-        let rows = &status.rows;
-        // A ledger always has a user, so 0 means that the credential may not count them.
-        if rows.users == 0 {
-            return;
-        }
-        say!(
-            "  holds         {} users, {} wallets, {} tokens, {} balances",
-            grouped(rows.users),
-            grouped(rows.wallets),
-            grouped(rows.tokens),
-            grouped(rows.wallet_states)
-        );
-        let standing = rows.auxiliary.iter().filter(|(_, count)| **count > 0);
-        let standing: Vec<String> =
-            standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
-        if !standing.is_empty() {
-            say!("                {}", standing.join(", "));
+    let book = ctx.home.book(status.chain)?;
+    let warnings = status.not_ready.is_none().then(|| going_live::warnings(&client, &book));
+    let unchecked =
+        |error| vec![Problem::new("not_checked", format!("The checks failed: {error}"))];
+    let warnings = warnings.map(|it| it.unwrap_or_else(unchecked));
+    ctx.output(&Report { status: &status, warnings: warnings.as_deref() }, || {
+        print_status(&client, &status);
+        if let Some(warnings) = warnings.as_ref().filter(|it| !it.is_empty()) {
+            say!();
+            say!("{}", bold("Before going live"));
+            warnings.iter().for_each(|warning| say!("  - {}", warning.message));
         }
     })
+}
+
+fn print_status(client: &Client, status: &Status) {
+    say!("{} at {}", bold(&status.ledger), client.url());
+    let state = if status.state == "running" { green("running") } else { red(&status.state) };
+    say!("  state         {state}, kanjo {}", status.version);
+    print_health(status.not_ready.as_ref(), &status.clock, 14);
+    say!("  chain         {}", status.chain);
+    say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
+    say!("  header        {}", status.header_hash);
+    if let Some(restore) = status.restores.last() {
+        let (timeline, height) = (restore.timeline, grouped(restore.height));
+        say!("  timeline      {timeline}, since a restore to block {height}");
+    }
+    say!("  transactions  {}", grouped(status.transactions));
+    let rows = &status.rows;
+    // A ledger always has a user, so 0 means that the credential may not count them.
+    if rows.users == 0 {
+        return;
+    }
+    say!(
+        "  holds         {} users, {} wallets, {} tokens, {} balances",
+        grouped(rows.users),
+        grouped(rows.wallets),
+        grouped(rows.tokens),
+        grouped(rows.wallet_states)
+    );
+    let standing = rows.auxiliary.iter().filter(|(_, count)| **count > 0);
+    let standing: Vec<String> =
+        standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
+    if !standing.is_empty() {
+        say!("                {}", standing.join(", "));
+    }
 }
 
 /// Runs `kanjo alerts`.

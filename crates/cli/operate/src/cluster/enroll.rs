@@ -1,13 +1,13 @@
 //! `kanjo cluster enroll`: gives a member or gateway its key, the cluster's credentials and, if
 //! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
 
-use crate::api_key::{node_dirs, server_dirs};
+use crate::api_key::node_dirs;
 use clap::Args;
 use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::credentials::Files;
+use kanjo_cli_kit::credentials::{Files, server_dirs};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::chain_file;
 use kanjo_cli_kit::output::text::{bold, dim};
@@ -82,7 +82,7 @@ pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, F
 }
 
 /// Returns the file of the key that a new cluster with TLS has for its operator.
-pub(super) fn operator_key(dir: &Path) -> PathBuf {
+pub(crate) fn operator_key(dir: &Path) -> PathBuf {
     AuthDir::of(dir).path().join("operator.key")
 }
 
@@ -148,13 +148,16 @@ pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliR
         dirs.push(own);
     }
     if has_tls {
-        let key = ApiKey::generate()?;
-        let scopes =
-            Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Monitor, Scope::Administer]);
-        let users = genesis.rules.operators.iter().filter_map(|it| genesis.user_id(it)).collect();
-        credentials
-            .add(Credential { users, ..Credential::new("operator", key.fingerprint(), scopes) })?;
-        key.write(&operator_key(dir))?;
+        credentials.add(operator_credential(dir, genesis)?)?;
     }
     Ok(dirs.iter().try_for_each(|dir| credentials.write(&dir.credentials()))?)
+}
+
+/// Writes the API key of a new ledger's operator into `dir`, and returns its credential.
+pub(crate) fn operator_credential(dir: &Path, genesis: &Genesis) -> CliResult<Credential> {
+    let key = ApiKey::generate()?;
+    let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Monitor, Scope::Administer]);
+    let users = genesis.rules.operators.iter().filter_map(|it| genesis.user_id(it)).collect();
+    key.write(&operator_key(dir))?;
+    Ok(Credential { users, ..Credential::new("operator", key.fingerprint(), scopes) })
 }

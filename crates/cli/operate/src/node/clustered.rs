@@ -125,7 +125,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         supervisor.start_unless(&|| shutdown.is_requested()).map_err(member_error)?,
         &mut sql,
     )?;
-    announce(ctx, &node, data, &sql);
+    announce(ctx, &node, data, &sql, None);
     let mut sentinel_exit = None;
     let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
     follow(&node);

@@ -1,6 +1,8 @@
 //! `kanjo node`: runs a node until shutdown is requested.
 
 mod clustered;
+mod first_start;
+pub mod wallets;
 
 use crate::archive::RetentionArgs;
 use crate::backup::ContinuousArgs;
@@ -14,6 +16,7 @@ use crate::split::SplitArgs;
 use crate::web::WebArgs;
 use clap::{Args, Command, Subcommand};
 use clustered::MemberArgs;
+use first_start::FirstStartArgs;
 use kanjo_auth::Gate;
 use kanjo_backup::Target;
 use kanjo_cli_kit::context::{Context, Global};
@@ -33,6 +36,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use wallets::{Wallets, WalletsArgs};
 
 /// Interval at which a running node is polled for shutdown or failure.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -40,7 +44,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Options of `kanjo node`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-#[command(after_help = "Example:\n  kanjo node --data ./bank\n\n\
+#[command(after_help = "Example:\n  kanjo node --data ./bank\n  \
+    kanjo node --config kanjo.toml --init 'My bank'\n\n\
     An option such as --peer-listen is also the key peer-listen in DIR/kanjo.toml and the variable\n\
     KANJO_NODE_PEER_LISTEN. Options override variables, which override the file.\n\n\
     Ctrl-C or SIGTERM stops the node cleanly. A cluster member leaves the quorum first; a second\n\
@@ -56,6 +61,10 @@ pub struct NodeArgs {
     config: ConfigArg,
     #[command(flatten)]
     listen: ListenArgs,
+    #[command(flatten)]
+    first_start: FirstStartArgs,
+    #[command(flatten)]
+    wallets: WalletsArgs,
     #[command(flatten)]
     sql: ServeArgs,
     #[command(flatten)]
@@ -74,7 +83,8 @@ pub struct NodeArgs {
     split: SplitArgs,
     /// Memory for the state and the other caches, in MiB (default: a quarter of the machine's). The
     /// ledger can be any size: what does not fit is read from disk. Buffers and the default limits
-    /// are fitted to it, so that the whole node stays within four times this, or 512 MiB.
+    /// are fitted to it, so that the node stays within four times this, or 512 MiB, besides the
+    /// pages of its own binary.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(1..))]
     cache_mib: Option<u32>,
     /// Close a block at most this many milliseconds after its first transaction.
@@ -186,7 +196,10 @@ pub fn node(ctx: &Context, args: &NodeArgs) -> CliResult {
 fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     log_to_stderr();
     args.crypto.select()?;
-    if kanjo_node::member::is_member(data) {
+    let is_member = kanjo_node::member::is_member(data);
+    args.check_wallets(is_member)?;
+    args.first_start.create(ctx, data, &args.backup)?;
+    if is_member {
         return clustered::run(ctx, data, args);
     }
     args.member.refuse_for_single_node()?;
@@ -195,11 +208,19 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     config.sql_planner = sql.planner();
     let backup = args.backup.start(&mut config)?;
     let shutdown = listen_for_shutdown(args.stop_with_stdin)?;
+    let web = config.web.clone();
     let node = start(config, &mut sql)?;
     let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
     follow(&node);
-    announce(ctx, &node, data, &sql);
-    run_until_shutdown(node, sql, &shutdown, follow)?;
+    let hosts = Vec::from_iter(args.first_start.hosts.iter().map(|it| format!("--host={it}")));
+    let wallets =
+        args.wallets.wallets.map(|_| args.wallets.start(ctx, data, &hosts, (node.url(), &web)));
+    let wallets = match wallets.transpose() {
+        Ok(wallets) => wallets,
+        Err(error) => return Err(abandon_start(node, sql, error)),
+    };
+    announce(ctx, &node, data, &sql, wallets.as_ref());
+    run_until_shutdown(node, sql, wallets, &shutdown, follow)?;
     backup.into_iter().for_each(kanjo_node::backup::ContinuousBackup::finish);
     if !ctx.json {
         say!("Stopped. Everything acknowledged is on disk.");
@@ -230,6 +251,18 @@ impl NodeArgs {
         self.command.is_none()
     }
 
+    /// Refuses the options of a Wallets Manager where this node cannot start one.
+    fn check_wallets(&self, is_member: bool) -> CliResult {
+        match (self.wallets.wallets, &self.wallets.webhook) {
+            (None, Some(_)) => Err(CliError::usage("--webhook needs --wallets ADDR")),
+            (Some(_), _) if is_member || self.confinement.confine => {
+                Err(CliError::usage("--wallets is only for a standalone node that is not confined")
+                    .hint("run the manager on its own: kanjo wallets-manager init --help"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns whether the node should stop when standard input closes.
     pub fn stops_with_stdin(&self) -> bool {
         self.stop_with_stdin
@@ -244,6 +277,14 @@ impl NodeArgs {
     pub fn config(&self, ctx: &Context, data: &Path) -> CliResult<Config> {
         // This comes first, because the defaults below depend on it.
         if let Some(mib) = self.cache_mib {
+            let available = kanjo_cli_kit::allocator::Memory::of_process().mib;
+            if mib as usize > available {
+                tracing::warn!(
+                    mib,
+                    available,
+                    "the cache is larger than the memory: lower --cache-mib"
+                );
+            }
             kanjo_cli_kit::allocator::limit_memory(Config::memory_mib_for_cache(mib as usize));
         }
         let mut config = self.listen.config(data, self.listen.listen)?;
@@ -282,19 +323,28 @@ impl NodeArgs {
 }
 
 /// Prints the running node's addresses, chain id and height.
-pub fn announce(ctx: &Context, node: &RunningNode, data: &Path, sql: &Sql) {
+pub fn announce(
+    ctx: &Context,
+    node: &RunningNode,
+    data: &Path,
+    sql: &Sql,
+    wallets: Option<&Wallets>,
+) {
     let (address, chain, height) = (node.address(), node.chain(), node.height());
     let api = node.url();
     if ctx.json {
         let json = json!({
             "address": address.to_string(), "api": api, "chain": chain, "height": height,
-            "data": data, "sql": sql.url(),
+            "data": data, "sql": sql.url(), "wallets": wallets.map(|it| &it.url),
         });
         kanjo_cli_kit::output::text::line(&json.to_string());
         return;
     }
     say!("Node running on {}.", bold(&data.display().to_string()));
     say!("  API     {api}");
+    if let Some(Wallets { url, key_file, .. }) = wallets {
+        say!("  wallets {url}/v1; API key in {}", key_file.display());
+    }
     if let Some(url) = sql.url() {
         say!("  SQL     {url}");
     }
@@ -345,17 +395,30 @@ pub fn with_sql(node: RunningNode, sql: &mut Sql) -> CliResult<RunningNode> {
     }
 }
 
-/// Runs the node until shutdown is requested or the node fails. Stops SQL before the node. A node
-/// whose state store or index has failed is started again, and passed to `on_restart`.
+/// Stops a node whose clients could not start, and returns their `error`.
+pub fn abandon_start(node: RunningNode, sql: Sql, error: CliError) -> CliError {
+    drop(sql);
+    let _ = node.stop();
+    error
+}
+
+/// Runs the node until shutdown is requested, or it or its Wallets Manager fails. Stops the manager
+/// and SQL first, so that the node can still answer their requests in flight. A node whose state
+/// store or index has failed is started again, and passed to `on_restart`.
 pub fn run_until_shutdown(
     mut node: RunningNode,
     sql: Sql,
+    mut wallets: Option<Wallets>,
     shutdown: &ShutdownSignal,
     on_restart: impl Fn(&RunningNode),
 ) -> CliResult {
     let mut restarts: Vec<Instant> = Vec::new();
+    let mut health = Ok(());
     let ended = loop {
-        let ended = wait_while(&node, shutdown, || true);
+        let ended = wait_while(&node, shutdown, || {
+            health = wallets.as_mut().map_or(Ok(()), Wallets::check_running);
+            health.is_ok()
+        });
         restarts.retain(|at| at.elapsed() < RESTART_WINDOW);
         let Some(reason @ StopReason::Rollback { .. }) = &ended else { break ended };
         if restarts.len() == RESTARTS_MAX {
@@ -366,10 +429,14 @@ pub fn run_until_shutdown(
         restarts.push(Instant::now());
         on_restart(&node);
     };
-    drop(sql);
+    drop((wallets, sql));
     let stopped = node.stop();
     if let Some(ended) = ended {
         return Err(unexpected_stop(&ended));
+    }
+    // A service manager signals all processes at once, and then the manager may exit first.
+    if !shutdown.is_requested() {
+        health?;
     }
     stopped.map_err(|error| CliError::new("stop", error))
 }

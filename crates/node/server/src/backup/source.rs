@@ -23,7 +23,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 /// The directories that are backed up with all their content.
-const DIRECTORIES: [&str; 3] = ["auth", "access", payee_names::DIRECTORY];
+const DIRECTORIES: [&str; 4] = ["auth", "access", "wallets", payee_names::DIRECTORY];
 /// The extensions of the files that are backed up from the top of the data directory.
 const EXTENSIONS: [&str; 3] = [".json", ".key", ".toml"];
 /// Maximum depth of a directory, which ends a cycle of symbolic links.
@@ -277,7 +277,10 @@ fn list_files(root: &Path, prefix: &str, files: &mut Vec<String>) -> Result<(), 
         let is_wanted = match prefix {
             "" if name == "genesis.json" => false,
             "" => DIRECTORIES.contains(&&*name) || EXTENSIONS.iter().any(|it| name.ends_with(it)),
-            _ => !name.ends_with(".tmp") && !name.starts_with("auth/access"),
+            _ => {
+                let is_request_log = name.trim_start_matches("wallets/").starts_with("auth/access");
+                !name.ends_with(".tmp") && !is_request_log
+            }
         };
         if !is_wanted {
             continue;

@@ -13,11 +13,13 @@ use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kanjo_api::submit::taken_external_id;
-use kanjo_api::{ErrorBody, SubmitOutcome};
+use kanjo_api::{ErrorBody, QuotasView, SubmitOutcome};
 use kanjo_auth::{Denial, Principal, Scope};
+use kanjo_client::ProvenToken;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
 use kanjo_types::label::LabelKind;
+use kanjo_types::quota::Resource;
 use kanjo_types::record::RowKey;
 use kanjo_types::{Operation, Refusal, ResultCode};
 use serde::Serialize;
@@ -162,8 +164,60 @@ impl Manager {
         let taken = taken_external_id(&receipt.body, outcome);
         Ok(match self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
             Some(duplicate) => duplicate.with_outcome(outcome.clone()),
-            None => ErrorBody { field: T::field_of(&receipt.body.operations, *index), ..failure },
+            None => {
+                let operations = &receipt.body.operations;
+                let remedy =
+                    operations.get(*index as usize).and_then(|it| self.remedy(it, outcome));
+                let detail = remedy.unwrap_or_else(|| failure.detail.clone());
+                ErrorBody { field: T::field_of(operations, *index), detail, ..failure }
+            }
         })
+    }
+
+    /// Describes a failure that only whoever runs the manager can mend.
+    fn remedy(&self, operation: &Operation, outcome: &SubmitOutcome) -> Option<String> {
+        let SubmitOutcome::Recorded { result, .. } = outcome else { return None };
+        let (user, treasury) = (self.user, self.treasury);
+        match (result, operation) {
+            (
+                ResultCode::QuotaExceeded,
+                Operation::CreateUser { .. } | Operation::SetAttribute { .. },
+            ) => {
+                let QuotasView { used, limits } = self.client.user(user).ok()?.quotas?;
+                let counted = match operation {
+                    Operation::CreateUser { .. } => Resource::Users,
+                    _ => Resource::Attributes,
+                };
+                let is_full = used.get(counted) >= limits.get(counted);
+                let quota = if is_full { counted } else { Resource::StorageBytes };
+                let (name, limit) = (quota.name(), limits.get(quota));
+                Some(format!(
+                    "The manager has used up its quota '{name}' of {limit}. An operator can lift \
+                     it: kanjo user quota {user} --set {name}=unlimited"
+                ))
+            }
+            (
+                ResultCode::InsufficientFunds,
+                &Operation::Transfer { token, from, to, amount, .. },
+            ) => {
+                let ProvenToken { symbol, decimals, .. } = self.token_of(token).ok()?;
+                let amount = amount.to_decimal(decimals);
+                if from == treasury {
+                    return Some(format!(
+                        "The treasury cannot pay {amount} {symbol}. Have the issuer fund it: kanjo \
+                         token issue {symbol} {treasury} AMOUNT"
+                    ));
+                }
+                let token = (to == treasury).then(|| self.client.token(token).ok()).flatten()?;
+                token.policy.fee.filter(|fee| fee.treasury != Some(treasury)).map(|_| {
+                    format!(
+                        "The payer lacks {amount} {symbol} and the fee on it. The issuer can exempt \
+                         withdrawals: kanjo token policy set {symbol} --fee-treasury {treasury}"
+                    )
+                })
+            }
+            _ => None,
+        }
     }
 }
 

@@ -129,9 +129,9 @@ fn a_repeat_gets_the_first_response_whatever_has_happened_since() {
     post(&format!("customers/{customer}"), json!({ "category": "a" })).ok();
     post(&format!("customers/{customer}/close"), json!({})).ok();
     let data = dev.data().join("wallets");
-    let rotated = app.with_key(&dev, &data, "dev@2", "submit,fund");
+    let rotated = app.with_key(&dev, &data, "admin@2", "submit,fund");
     for limit in ["--remove", "--daily-max JPY=1"] {
-        kanjo(&dev, &format!("wallets-manager limit dev --data kanjo-dev/wallets {limit}"));
+        kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limit}"));
         for (number, (path, body, first)) in sent.iter().enumerate() {
             assert_eq!(
                 rotated.post(path, &format!("key-{number}"), body.clone()),
@@ -173,11 +173,11 @@ fn setting_one_limit_keeps_the_other() {
     let limit =
         |args| kanjo(&dev, &format!("wallets-manager limit --data kanjo-dev/wallets {args}"));
     limit("* --daily-max JPY=1300");
-    for args in ["dev --payment-max JPY=400", "* --remove", "dev --payment-max JPY=500"] {
+    for args in ["admin --payment-max JPY=400", "* --remove", "admin --payment-max JPY=500"] {
         limit(args);
         app.post("payments", "", yen("301")).is(403, "signing_limit");
     }
-    limit("dev --daily-max JPY=9000");
+    limit("admin --daily-max JPY=9000");
     app.post("payments", "", yen("501")).is(403, "signing_limit");
     app.post("payments", "", yen("500")).ok();
 }
@@ -199,9 +199,9 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
         format!("holds/{}", printed.split('"').find(|it| it.starts_with("kjp1")).unwrap())
     };
     for hold in [
-        reserve("bob", &["--agent", "operator"]),
+        reserve("bob", &["--agent", "manager"]),
         reserve(alice, &["--agent", "bob"]),
-        reserve(alice, &["--agent", "operator", "--also", "eve pays 5 JPY to bob"]),
+        reserve(alice, &["--agent", "manager", "--also", "eve pays 5 JPY to bob"]),
     ] {
         app.get(&hold).is(404, "unknown_hold");
         for verb in ["capture", "release"] {
@@ -209,7 +209,7 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
         }
     }
     for (to, options) in
-        [(alice, &["--category", "eve"][..]), (alice, &["--agent", "operator"]), (treasury, &[])]
+        [(alice, &["--category", "eve"][..]), (alice, &["--agent", "manager"]), (treasury, &[])]
     {
         let [captured, released] = [(); 2].map(|()| reserve(to, options));
         let open = json!({ "status": "held", "amount": "10", "category": null });
@@ -230,6 +230,7 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
 fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
     let (dev, app) = start();
     kanjo(&dev, "token create EUR --name Euro --decimals 2 --issuer operator --reversible 7d");
+    kanjo(&dev, "token issue EUR manager 1000");
     let euros = |amount| with(yen(amount), "token", "EUR");
     app.post("top-ups", "", with(funding("100"), "token", "EUR")).ok();
     let order = with(with(euros("50"), "external_id", "order-4"), "metadata", json!({ "a": "b" }));

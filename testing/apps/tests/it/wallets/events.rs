@@ -43,6 +43,9 @@ fn events_carry_the_objects_that_the_routes_returned_at_their_time() {
     let (dev, app) = start();
     let options = "--decimals 2 --issuer operator --fee-bp 200 --fee-to operator --reversible 7d";
     kanjo(&dev, &format!("token create USD --name Dollar --freezable {options}"));
+    kanjo(&dev, "token issue USD manager 1000");
+    kanjo(&dev, "token role set USD freezer=manager");
+    kanjo(&dev, "token role set USD reverser=manager");
     let dollars = |body| with(body, "token", "USD");
     let mut expected = Vec::new();
     let mut note = |kind: &str, member: &str, path: String| {
@@ -126,7 +129,7 @@ fn a_failing_event_holds_up_only_its_customer_is_parked_and_survives_a_kill() {
         let body = with(with(funding("1"), "customer", customer), "external_id", id);
         app.post("top-ups", "", body).ok();
     }
-    let state = |app: &App| app.get("webhooks").ok()["webhooks"][0].take();
+    let state = |app: &App| app.get("webhooks").ok()["webhooks"][0].clone();
     wait("it is retried", || state(&app)["failures"].as_u64() > Some(3));
     wait("the other customer's event arrives", || !received.lock().unwrap().is_empty());
     assert_eq!(*received.lock().unwrap(), ["other"]);

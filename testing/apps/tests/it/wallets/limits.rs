@@ -11,7 +11,7 @@ fn the_limit_per_payment_applies_to_the_whole_of_each_payment() {
         ["101", "100"].map(|it| app.post("payment-requests", "", invoice(it)).id());
     kanjo(
         &dev,
-        "wallets-manager limit dev --data kanjo-dev/wallets --payment-max JPY=100 --payment-max VSM=1",
+        "wallets-manager limit admin --data kanjo-dev/wallets --payment-max JPY=100 --payment-max VSM=1",
     );
     let hold = format!("holds/{}", app.post("holds", "", with(yen("40"), "tolerance", "10")).id());
     let part = json!({ "amount": "30", "keep_rest": true });
@@ -68,7 +68,7 @@ fn the_daily_limit_counts_all_that_a_request_can_pay() {
     let request = app.post("payment-requests", "", invoice("100")).id();
     kanjo(
         &dev,
-        "wallets-manager limit dev --data kanjo-dev/wallets --daily-max JPY=2400 --daily-max VSM=11",
+        "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=2400 --daily-max VSM=11",
     );
     app.post("schedules", "", monthly("1")).is(403, "signing_limit");
     app.post("schedules", "", with(monthly("100"), "times", 15)).is(403, "signing_limit");

@@ -7,6 +7,7 @@ mod movements;
 mod payments;
 mod processes;
 mod rotation;
+mod set_up;
 
 use kanjo_apps::{DevLedger, checkout, output};
 use serde_json::{Value, json};
@@ -135,6 +136,7 @@ impl App {
 fn start() -> (DevLedger, App) {
     let dev = DevLedger::start(&[]);
     let app = App::of(&dev);
+    kanjo(&dev, "token issue VSM manager 1000000");
     app.open_accounts();
     (dev, app)
 }
@@ -229,4 +231,14 @@ fn the_curl_example_runs() {
         webhook: payment.succeeded payment 1200 JPY\nwebhook: payment.succeeded capture 1500 JPY\n\
         webhook: payment.refunded refund 200 JPY\n";
     assert_eq!(output(example.env("KANJO_WALLETS", App::of(&dev).url)), expected);
+}
+
+#[test]
+#[ignore = "slow: cargo xtask e2e apps"]
+fn the_clients_of_stock_generators_compile_and_pay() {
+    let (dev, app) = start();
+    let mut script = dev.command(checkout("testing/generators/run.sh"));
+    let printed = output(script.env("WALLETS", &app.url));
+    assert_eq!(printed, "payment 12 JPY\nexternal_id_taken\n200\n".repeat(2));
+    assert_eq!(app.balance("shop"), "24");
 }

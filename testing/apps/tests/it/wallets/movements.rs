@@ -48,7 +48,9 @@ fn assert_every_filter_finds_what_matches(app: &App) {
 
 #[test]
 fn movements_are_listed_alike_whether_the_manager_issues_or_has_a_treasury() {
-    assert_every_filter_finds_what_matches(&start().1);
+    let (dev, app) = start();
+    kanjo(&dev, "token role set JPY issuer=manager");
+    assert_every_filter_finds_what_matches(&app);
     let bank = Bank::create(None);
     let (_process, app) = bank.serve("a", &bank.dev.api);
     app.open_accounts();
@@ -68,7 +70,7 @@ fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
     ];
     let firsts = requests.clone().map(|(path, body)| app.post(&path, "", body).ok());
     for limit in ["--remove", "--daily-max JPY=1"] {
-        kanjo(&dev, &format!("wallets-manager limit dev --data kanjo-dev/wallets {limit}"));
+        kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limit}"));
         for ((path, body), first) in requests.iter().zip(&firsts) {
             let again = app.post(path, "", body.clone());
             again.is(422, "external_id_taken");
@@ -84,8 +86,11 @@ fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
         assert!(!events.to_string().contains("declined"), "{events}");
     }
     let shop = firsts[2]["to"]["wallet"].as_str().unwrap();
-    let pay =
-        format!("--home kanjo-dev/home pay operator {shop} 1 --token JPY --external-id order");
+    let signer =
+        "--key kanjo-dev/wallets/signing-key.json --passphrase-file kanjo-dev/wallets/passphrase";
+    let pay = format!(
+        "--home kanjo-dev/home pay manager {shop} 1 --token JPY --external-id order {signer}"
+    );
     let printed = dev.command("kanjo").args(pay.split(' ')).output().unwrap().stderr;
     let printed = String::from_utf8(printed).unwrap();
     assert!(printed.contains(firsts[2]["transaction_id"].as_str().unwrap()), "{printed}");
@@ -96,7 +101,7 @@ fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
     let (dev, app) = start();
     let back = |amount| with(with(yen(amount), "from", "shop"), "to", "alice");
     let parts = json!([{ "to": "treasury", "amount": "30" }, { "to": "shop", "remainder": true }]);
-    let batch = |last: &str| {
+    let batch = |last: &'static str| {
         json!({ "items": [
             { "top_up": order(funding("500"), "in") },
             { "split": order(split(Some("1500"), parts.clone()), "sale") },
@@ -112,9 +117,9 @@ fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
     assert_eq!(app.post("batches", "", batch("0")).json()["field"], "items[2].payment.amount");
     let till = app.with_key(&dev, &dev.data().join("wallets"), "till", "submit");
     till.post("batches", "", batch("70")).is(403, "forbidden");
-    kanjo(&dev, "wallets-manager limit dev --data kanjo-dev/wallets --daily-max JPY=3069");
+    kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=3069");
     app.post("batches", "", batch("70")).is(403, "signing_limit");
-    kanjo(&dev, "wallets-manager limit dev --data kanjo-dev/wallets --remove");
+    kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --remove");
 
     let made = app.post("batches", "once", batch("70"));
     assert_eq!(app.post("batches", "once", batch("70")), made.replayed());

@@ -83,6 +83,7 @@ fn a_hold_is_changed_and_captured_in_parts() {
     assert_eq!([app.balance("alice"), app.balance("shop")], ["530", "470"]);
 
     kanjo(&dev, "token create EUR --name Euro --decimals 2 --issuer operator --freezable");
+    kanjo(&dev, "token issue EUR manager 5");
     let wallet =
         app.post("top-ups", "", with(funding("5"), "token", "EUR")).ok()["to"]["wallet"].take();
     let wallet = wallet.as_str().unwrap();
@@ -227,12 +228,13 @@ fn a_dry_run_changes_nothing_and_says_nothing_about_other_wallets() {
     let (eve, _) = (stranger(&dev, "eve"), stranger(&dev, "fees"));
     let policy = "--issuer operator --fee-bp 100 --fee-to fees --freezable";
     kanjo(&dev, &format!("token create EUR --name Euro --decimals 2 {policy}"));
+    kanjo(&dev, "token issue EUR manager 1000");
     let euros = |body| with(body, "token", "EUR");
     app.stock_shop();
     app.post("top-ups", "", euros(funding("151.50"))).ok();
     let payment = app.post("payments", "", euros(yen("50"))).ok();
     let limits = "--daily-max EUR=401.5 --daily-max JPY=2000 --daily-max VSM=99";
-    kanjo(&dev, &format!("wallets-manager limit dev --data kanjo-dev/wallets {limits}"));
+    kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limits}"));
     let state = || {
         let height = get(&format!("{}/v1/status", dev.api)).unwrap()["transactions"].take();
         let audit = kanjo(&dev, "wallets-manager audit --data kanjo-dev/wallets");

@@ -4,7 +4,7 @@ use super::{App, funding, kanjo, yen};
 use kanjo_apps::{DevLedger, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
@@ -23,18 +23,12 @@ impl Bank {
         let dev = DevLedger::start(&["--no-wallets"]);
         let hsm = SoftHsm::create(dev.dir.path()).unwrap();
         let mut bank = Self { dev, hsm, key: String::new() };
-        let mut init =
-            bank.command("wallets-manager init --data a --genesis kanjo-dev/genesis.json");
+        let mut init = bank.command("wallets-manager init --data a --ledger kanjo-dev");
         if let Some(uri) = key_uri {
             output(&mut bank.command(&format!("key new {uri}")));
             init.args(["--key", uri]);
         }
-        let public = serde_json::from_str::<Value>(&output(&mut init)).unwrap()["public"].clone();
-        let public = public.as_str().unwrap();
-        kanjo(
-            &bank.dev,
-            &format!("user create manager --key {public} --with-wallet --sponsor operator"),
-        );
+        output(init.args(["--home", "kanjo-dev/home"]));
         kanjo(&bank.dev, "token issue JPY manager 5000");
         let created =
             kanjo(&bank.dev, "api-key create shop --data a --scope submit,read-all,fund,monitor");
@@ -194,6 +188,7 @@ fn a_repeat_at_another_process_publishes_a_name_whose_salt_was_lost() {
         (&bank.dev.api, json!({ "external_id": "cafe", "payee_name": "Cafe Sakura" }));
     let (_a, direct) = bank.serve("a", api);
     let (_b, cut_off) = bank.serve("b", &lossy_proxy(api, "POST /v1/payee-names", false));
+    kanjo(&bank.dev, "user quota manager --set users=default");
     direct.post("customers", "cafe", cafe.clone()).is(422, "name_not_attested");
     kanjo(&bank.dev, "user quota manager --set users=unlimited");
     let shown = || direct.get("customers/cafe/payee-name").ok();

@@ -1,0 +1,259 @@
+//! `kanjo wallets-manager init`: the one way to set up a Wallets Manager, in development and in
+//! production.
+//!
+//! # Invariants
+//! - The command can be repeated. It does only the steps that are missing, so it replaces no key,
+//!   and undoes no later decision, such as a lower quota or a revoked credential.
+//! - The user, its treasury and its quotas are created in one transaction.
+
+use super::{DataArg, relative_to, require_encrypted, webhook};
+use clap::Args;
+use kanjo_auth::files::{private_dir, read_private, write_private};
+use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
+use kanjo_auth::{ApiKey, AuthDir, Credential, Scope, Scopes};
+use kanjo_cli_commands::accounts::quota::operators;
+use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::credentials::{Files, server_dirs};
+use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::home::check_name;
+use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::parse::parse_amount;
+use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use kanjo_client::Optional as _;
+use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
+use kanjo_custody::{parse_limit, pkcs11};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::quota::{QUOTA_MAX, Resource};
+use kanjo_types::signature::KeyKind;
+use kanjo_types::{Access, Genesis, Operation, UserId, WalletId};
+use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+
+/// The quotas that a manager uses up in proportion to its customers and their payments.
+const LIFTED_QUOTAS: [Resource; 4] =
+    [Resource::Users, Resource::Attributes, Resource::StorageBytes, Resource::LogBytes];
+/// The name of the first API key, and what it may do.
+const FIRST_CLIENT: &str = "admin";
+const FIRST_SCOPES: [Scope; 5] =
+    [Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Administer, Scope::Monitor];
+/// A passphrase of 256 random bits cannot be guessed, so it needs no costly derivation.
+const RANDOM_PASSPHRASE_COST: KdfCost = KdfCost { memory_kib: 64, passes: 1, lanes: 1 };
+
+/// Options of `kanjo wallets-manager init`.
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    kanjo wallets-manager init --data ./manager --ledger ./bank\n  \
+    kanjo wallets-manager init --data ./manager --genesis genesis.json --draft manager.json\n\n\
+    Run it with an operator's key in the home directory, while the ledger runs. It can be\n\
+    repeated, and then does only what is missing. The manager's key signs for every customer, so\n\
+    back it up: without it, their money cannot be moved.")]
+#[command(group = clap::ArgGroup::new("source").required(true))]
+pub struct InitArgs {
+    #[command(flatten)]
+    data: DataArg,
+    /// Directory of the node, cluster or site. It provides the genesis, and gets the credential
+    /// with which the manager reaches the nodes.
+    #[arg(long, value_name = "DIR", group = "source")]
+    ledger: Option<PathBuf>,
+    /// Genesis file of the ledger, from a source that you trust, if its directory is elsewhere.
+    #[arg(long, value_name = "FILE", group = "source")]
+    genesis: Option<PathBuf>,
+    /// Local name of the manager's user and treasury, and of its credential at the nodes.
+    #[arg(long, default_value = "manager")]
+    name: String,
+    /// Use this key: the name or path of an encrypted key file, which is copied, or the PKCS#11 URI
+    /// of a key from 'kanjo key new'. By default an encrypted key file is generated.
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// File with the passphrase of the generated key, which the server reads at every start. If it
+    /// does not exist, it gets a random one. By default, the passphrase is asked for.
+    #[arg(long, value_name = "FILE", conflicts_with = "key")]
+    new_passphrase_file: Option<PathBuf>,
+    /// Serve TLS, with a certificate for this DNS name or IP address from the ledger's authority.
+    /// Can be repeated.
+    #[arg(long = "host", value_name = "HOST", conflicts_with = "genesis")]
+    hosts: Vec<String>,
+    /// Deliver all events to this URL, as the webhook 'default'.
+    #[arg(long, value_name = "URL")]
+    webhook: Option<String>,
+    /// Issue this much to the new treasury, if the operator is the token's issuer. Can be repeated.
+    #[arg(long, value_name = "TOKEN=AMOUNT", value_parser = parse_limit)]
+    fund: Vec<(String, String)>,
+    /// Write the operator's transaction to FILE, for 'kanjo tx sign', instead of submitting it.
+    #[arg(long, value_name = "FILE")]
+    draft: Option<PathBuf>,
+}
+
+/// Runs `kanjo wallets-manager init`.
+pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
+    check_name(&args.name)?;
+    pki::check_hosts(&args.hosts)?;
+    let directory = Directory::new(&args.data.data);
+    let file = args.ledger.as_ref().map(|ledger| ledger.join("genesis.json"));
+    let genesis = read_genesis(&file.or(args.genesis.clone()).unwrap_or_default())?;
+    let chain = genesis.chain_id();
+    let local_node = args.ledger.as_deref().filter(|it| AuthDir::of(it).local_api().exists());
+    let mut session = ctx.session_of(ctx.admin_client(local_node)?, Some(chain))?;
+    if !directory.exists() {
+        create(ctx, &directory, &genesis, args)?;
+    } else if directory.genesis()?.chain_id() != chain {
+        let message = format!("{} belongs to another ledger", directory.path().display());
+        return Err(CliError::new("wrong_chain", message).hint("choose another --data"));
+    }
+    let public = directory.settings()?.first_key();
+    let access = Access::Single(public);
+    let user = UserId::derive(chain, &access, 0);
+    let treasury = WalletId::derive(chain, user, 0);
+    let key_file = directory.path().join("api.key");
+    let own = Files::open(&[directory.path().to_owned()], &[])?;
+    // A node repeats this command at every start, at which its clock may still need confirmation.
+    let is_repeat_too_early = !own.is_empty() && session.status.not_ready.is_some();
+    let is_registered = is_repeat_too_early || session.client.user(user).optional()?.is_some();
+    let sent = (!is_registered).then(|| register(ctx, &mut session, args, access)).transpose()?;
+    if own.is_empty() {
+        add_api_key(own, FIRST_CLIENT, &FIRST_SCOPES, &key_file)?;
+    }
+    if let Some(ledger) = &args.ledger {
+        // A manager inside the directory of a running node uses that node's local key.
+        let is_attached = local_node.is_some() && directory.path().starts_with(ledger);
+        enroll(&directory, ledger, args, is_attached)?;
+    }
+    let secret_file = args.webhook.as_ref();
+    let secret_file = secret_file.map(|url| webhook::set_default(&directory, &session, url));
+    let secret_file = secret_file.transpose()?;
+    let data = directory.path().display();
+    let json = json!({
+        "data": directory.path(), "public": public, "user": user, "treasury": treasury,
+        "key_file": key_file, "webhook_secret_file": secret_file, "sent": sent,
+    });
+    ctx.output(&json, || {
+        say!("Set up a Wallets Manager in {}.", bold(&data.to_string()));
+        say!("  user      {user}, named {}", args.name);
+        say!("  treasury  {treasury}");
+        say!("  API key   {}, with all scopes", key_file.display());
+        secret_file.iter().for_each(|file| say!("  webhook   signed with {}", file.display()));
+        sent.iter().for_each(|sent| say!("  {}", dim(&sent.summary())));
+        ctx.suggest(&format!("token issue TOKEN {} AMOUNT", args.name));
+        ctx.suggest(&format!("wallets-manager serve --data {data}"));
+    })
+}
+
+/// Creates the directory with its key.
+fn create(ctx: &Context, directory: &Directory, genesis: &Genesis, args: &InitArgs) -> CliResult {
+    let path = directory.path();
+    let passphrase_file = args.new_passphrase_file.as_deref();
+    let passphrase_file = passphrase_file.map(|it| relative_to(directory, it)).transpose()?;
+    let mut entries = path.read_dir().into_iter().flatten().flatten();
+    if entries.any(|it| Some(Path::new(&it.file_name())) != passphrase_file.as_deref()) {
+        return Err(CliError::file(path, "it is not empty").hint("choose another --data"));
+    }
+    private_dir(path)?;
+    let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
+    let public_key = if let Some(uri) = &uri {
+        ctx.public_key(uri)?
+    } else {
+        let key = match &args.key {
+            Some(given) => ctx.key(given)?.renamed(KEY_NAME)?,
+            None => generate_key(ctx, args.new_passphrase_file.as_deref())?,
+        };
+        require_encrypted(&key)?;
+        KeyStore::new(path).save(&key)?;
+        key.public()
+    };
+    Ok(directory.create(genesis, KeyEntry { public_key, pkcs11: uri, passphrase_file })?)
+}
+
+fn generate_key(ctx: &Context, passphrase_file: Option<&Path>) -> CliResult<KeyFile> {
+    let (passphrase, cost) = match passphrase_file {
+        None => (ctx.new_passphrase(KEY_NAME)?, KdfCost::default()),
+        Some(file) if file.exists() => {
+            let text = String::from_utf8_lossy(&read_private(file)?).into_owned();
+            (Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?, KdfCost::default())
+        }
+        Some(file) => {
+            let mut bytes = [0; 32];
+            getrandom::fill(&mut bytes).map_err(|error| CliError::new("randomness", error))?;
+            let text = hex::encode(bytes);
+            write_private(file, text.as_bytes())?;
+            (Passphrase::new(text)?, RANDOM_PASSPHRASE_COST)
+        }
+    };
+    Ok(KeyFile::generate(KEY_NAME, KeyKind::Ed25519, Protection::Passphrase(&passphrase, cost))?)
+}
+
+/// Has an operator register the manager's user, and gives it its local name.
+fn register(
+    ctx: &Context,
+    session: &mut Session,
+    args: &InitArgs,
+    access: Access,
+) -> CliResult<SendOutcome> {
+    let (chain, name) = (session.status.chain, &args.name);
+    let user = UserId::derive(chain, &access, 0);
+    let treasury = WalletId::derive(chain, user, 0);
+    if let Some(other) = session.book.users.get(name).filter(|other| **other != user) {
+        let message = format!("'{name}' is the local name of another user, {other}");
+        return Err(CliError::new("name_taken", message).hint("repeat this with --name NAME"));
+    }
+    let mut operations = vec![
+        Operation::CreateUser { access, number: 0 },
+        Operation::CreateWallet { owner: user, number: 0 },
+        // The console and the explorer show this name.
+        Operation::Label {
+            target: LabelTarget::User(user),
+            external_id: None,
+            category: None,
+            metadata: [("name".to_owned(), name.clone())].into(),
+        },
+    ];
+    let limit = Some(QUOTA_MAX);
+    operations.extend(LIFTED_QUOTAS.map(|resource| Operation::SetQuota { user, resource, limit }));
+    for (token, amount) in &args.fund {
+        let token = session.token(token)?;
+        let amount = parse_amount(amount, token.decimals)?;
+        operations.push(Operation::Issue { token: token.id, to: treasury, amount });
+    }
+    let sign = SignArgs { draft: args.draft.clone(), ..SignArgs::default() };
+    let operator = pick_signer(ctx, session, &operators(session)?, None, &sign)?;
+    // The names come first, because a repeat does not get here once the user exists.
+    session.book.users.insert(name.clone(), user);
+    session.book.wallets.insert(name.clone(), treasury);
+    session.book.treasury.get_or_insert(treasury);
+    ctx.home.save_book(&session.book)?;
+    send_cosigned(ctx, session, &[operator], operations, &sign)
+}
+
+fn add_api_key(mut files: Files, name: &str, scopes: &[Scope], out: &Path) -> CliResult {
+    let key = ApiKey::generate()?;
+    files.add(&Credential::new(name, key.fingerprint(), Scopes::of(scopes)))?;
+    key.write(out)?;
+    files.write()
+}
+
+/// Gives the manager a certificate if it has hosts, and a credential if the nodes require one.
+fn enroll(directory: &Directory, ledger: &Path, args: &InitArgs, is_attached: bool) -> CliResult {
+    let (own, root) = (AuthDir::of(directory.path()), AuthDir::of(ledger));
+    if !args.hosts.is_empty() && !own.certificate().exists() {
+        if !root.ca_key().exists() {
+            let ledger = ledger.display();
+            return Err(CliError::usage(format!(
+                "--host needs an authority, but {ledger} has none"
+            ))
+            .hint(format!("create one: kanjo tls init --data {ledger}")));
+        }
+        Authority::open(&root)?.issue(&own, &args.hosts, CERTIFICATE_DAYS)?;
+    }
+    let key_file = directory.path().join("node.key");
+    if is_attached || key_file.exists() {
+        return Ok(());
+    }
+    let nodes = Files::open(&server_dirs(ledger)?, &[])?;
+    // The first credential would lock out all other clients of an open node.
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    add_api_key(nodes, &args.name, &[Scope::Submit, Scope::ReadAll], &key_file)
+}

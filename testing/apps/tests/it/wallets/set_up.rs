@@ -1,0 +1,112 @@
+//! The set-up of a manager, which is the same in development and in production.
+
+use super::processes::refusal;
+use super::{App, each, funding, kanjo, start, with};
+use kanjo_apps::output;
+use kanjo_harness::{RunningProcess, program, wait};
+use serde_json::{Value, json};
+use std::path::Path;
+use std::process::Command;
+
+const DOLLAR: &str = "token create USD --name Dollar --decimals 2 --issuer operator --charter \
+    regulated --fee-bp 50 --fee-to operator";
+
+fn dollars(amount: &str) -> Value {
+    with(funding(amount), "token", "USD")
+}
+
+#[track_caller]
+fn assert_detail(reply: &super::Reply, code: &str, part: &str) {
+    reply.is(422, code);
+    assert!(reply.json()["detail"].as_str().unwrap().contains(part), "{}", reply.text);
+}
+
+#[test]
+fn the_manager_of_a_development_ledger_is_an_ordinary_user_whose_limits_are_explained() {
+    let (dev, app) = start();
+    let limits = kanjo(&dev, "user quota manager")["quotas"]["limits"].take();
+    for quota in ["users", "attributes", "storage_bytes", "log_bytes"] {
+        assert!(limits[quota].as_u64() > Some(1 << 39), "{quota} of {limits}");
+    }
+
+    kanjo(&dev, &format!("{DOLLAR} --fee-treasury none"));
+    let top_up = || app.post("top-ups", "", dollars("100.00"));
+    assert_detail(&top_up(), "insufficient_funds", "kanjo token issue USD");
+    kanjo(&dev, "token issue USD manager 200");
+    top_up().ok();
+    let withdraw = || app.post("withdrawals", "", dollars("100.00"));
+    assert_detail(&withdraw(), "insufficient_funds", "--fee-treasury");
+
+    kanjo(&dev, "user quota manager --set users=2");
+    assert_detail(&app.post("customers", "", json!({})), "quota_exceeded", "'users' of 2");
+    kanjo(&dev, "user quota manager --set users=100 --set attributes=0");
+    let named = json!({ "payee_name": "Carol" });
+    assert_detail(&app.post("customers", "", named), "quota_exceeded", "'attributes' of 0");
+    kanjo(&dev, "user quota manager --set users=2");
+    // A repeat must not undo the operator's decision.
+    let repeated = kanjo(&dev, "wallets-manager init --data kanjo-dev/wallets --ledger kanjo-dev");
+    assert_eq!(repeated["sent"], Value::Null);
+    let warnings = each(&kanjo(&dev, "status")["warnings"], "code");
+    let expected = ["open_ledger", "sole_officer", "sole_officer", "treasury_pays_fee"];
+    let expected = [&expected[..], &["no_credentials", "no_backup", "quota_near_end"]].concat();
+    assert_eq!(warnings, json!(expected));
+
+    kanjo(&dev, "token policy set USD --fee-treasury manager");
+    withdraw().ok();
+}
+
+fn command(dir: &Path, args: &str) -> Command {
+    let mut command = Command::new(program());
+    command.current_dir(dir).env("KANJO_HOME", "home").arg("--json").args(args.split(' '));
+    command
+}
+
+/// Starts the node of `kanjo.toml`, and returns it with a client of its manager.
+fn serve(dir: &Path, command: Command) -> (RunningProcess, App) {
+    let process = RunningProcess::start(command);
+    let key = std::fs::read_to_string(dir.join("bank/wallets/api.key")).unwrap();
+    let url = process.announcement["wallets"].as_str().unwrap().into();
+    (process, App { url, key: key.trim().into() })
+}
+
+#[test]
+fn one_machine_serves_customers_from_one_command_and_its_backup_brings_them_back() {
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = temporary.path();
+    let settings = "data = 'bank'\nlisten = '127.0.0.1:0'\nwallets = '127.0.0.1:0'\n\
+        webhook = 'http://127.0.0.1:9/'\nbackup-to = 'backup'\nbackup-key = 'keys/backup.key'\n";
+    std::fs::write(dir.join("kanjo.toml"), settings).unwrap();
+    let with_passphrase = |args: &str| {
+        let mut command = command(dir, args);
+        command.env("KANJO_PASSPHRASE", "a long passphrase");
+        command
+    };
+    let first_start = || with_passphrase("node --config kanjo.toml --init Bank");
+    let (node, app) = serve(dir, first_start());
+    let api = node.process.api().unwrap().to_owned();
+    let operate = |args: &str| -> Value {
+        let args = format!("{args} --node {api} --api-key-file bank/auth/operator.key");
+        serde_json::from_str(&output(&mut with_passphrase(&args))).unwrap()
+    };
+    assert_eq!(operate("status")["warnings"], json!([]));
+    assert!(
+        refusal(&mut command(dir, &format!("status --node {api}"))).contains("unauthenticated")
+    );
+    operate(DOLLAR);
+    operate("token issue USD manager 200");
+    app.post("customers", "", json!({ "external_id": "alice", "payee_name": "Alice" })).ok();
+    app.post("top-ups", "", dollars("100.00")).ok();
+    assert_eq!(each(&app.get("webhooks").ok()["webhooks"], "name"), json!(["default"]));
+    let height = operate("status")["height"].take();
+    node.terminate();
+    assert!(refusal(&mut first_start()).contains("already_exists"));
+
+    std::fs::remove_dir_all(dir.join("bank")).unwrap();
+    output(&mut command(dir, "restore --from backup --key keys/restore.key --data bank"));
+    output(&mut command(dir, &format!("restore confirm --data bank --original-height {height}")));
+    let (_node, app) = serve(dir, command(dir, "node --config kanjo.toml"));
+    wait("the manager serves", || app.get("customers/alice").status == 200);
+    app.post("withdrawals", "", dollars("100.00")).ok();
+    let treasury = app.get("customers/treasury/balances").ok();
+    assert_eq!(each(&treasury["balances"], "booked"), json!(["200.00"]));
+}
