@@ -31,7 +31,7 @@ get "customers/$alice/statement?token=JPY" |
 # The manager delivers the events of this run's payments to a webhook.
 state=$(mktemp -d)
 webhook() { kanjo wallets-manager webhook "run-$run" --data "$data/wallets" --json "$@"; }
-trap 'webhook --remove >/dev/null; kill $(jobs -p) 2>/dev/null; rm -r "$state"' EXIT
+trap 'webhook --remove >/dev/null; kill $! 2>/dev/null || true; rm -r "$state"' EXIT
 mkfifo "$state/secret"
 exec 3< <(python3 "$(dirname "$0")/webhook.py" "$state/secret" 3)
 read -r url <&3

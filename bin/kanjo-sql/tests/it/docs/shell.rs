@@ -143,7 +143,9 @@ impl Shell {
     pub fn serve(&mut self, command: &str) -> Process {
         let mut command = command.split(" #").next().unwrap().trim().to_owned();
         for (server, flag, address) in DEFAULTS {
-            if command.starts_with(server) && !command.contains(&format!("{flag} ")) {
+            let is_given = command.contains(&format!("{flag} "))
+                || command.contains(&flag.replace("--", "--no-"));
+            if command.starts_with(server) && !is_given {
                 command += &format!(" {flag} {address}");
             }
         }
