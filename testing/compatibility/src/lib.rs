@@ -166,8 +166,15 @@ impl Fixture {
             members.extend(nodes.iter().map(|node| TestMember::open(node)));
             members.iter_mut().for_each(TestMember::start);
             // Every member notices that it is a copy, and waits until a majority is released.
-            for node in &nodes[..=nodes.len() / 2] {
-                self.cli(&format!("cluster recover --data {} --accept-data-loss", node.display()));
+            let recover = |node: &PathBuf| {
+                format!("cluster recover --data {} --accept-data-loss", node.display())
+            };
+            let (majority, others) = nodes.split_at(nodes.len() / 2 + 1);
+            majority.iter().for_each(|node| drop(self.cli(&recover(node))));
+            // Another member must be released too if it alone has the newest entry. Otherwise it
+            // recovers by itself, and may refuse the request.
+            for node in others {
+                self.command(&recover(node)).output().expect("it runs");
             }
         }
         let running = RunningLedger { fixture: self, name: ledger, standalone, members, lock };

@@ -186,7 +186,9 @@ fn removing_a_member_revokes_its_key_and_the_others_keep_forwarding() {
     let (member, reason) = (u16::try_from(removed).unwrap(), "stolen".to_owned());
     let change = MembershipChange::Remove { member, reason };
     let draft = cluster.draft(0).operation(Operation::ChangeMembership { change });
-    client(api, &staff).submit(&draft.sign(&key(0)).unwrap()).unwrap();
+    let removal = draft.sign(&key(0)).unwrap();
+    // The leader refuses it until it knows that the remaining voters are up.
+    wait("it is removed", || client(api, &staff).submit(&removal).is_ok());
     wait("both its keys are revoked", || {
         [&own, "members"].iter().all(|name| state(name).as_deref() == Some("revoked"))
     });
