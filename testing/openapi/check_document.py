@@ -6,7 +6,9 @@ With the directory, it also checks the JSON of every test vector against the sch
 """
 
 import json
+import re
 import sys
+from collections import Counter
 from pathlib import Path
 
 import jsonschema_rs
@@ -81,6 +83,14 @@ def check_operations():
                     check_message(f"{place} {status}", response)
 
 
+def check_names():
+    """Reports the names that generators would give to two types, which then do not compile."""
+    ids = [operation["operationId"] for item in document["paths"].values() for operation in item.values()]
+    names = [*schemas, *document["components"]["responses"], *(id + end for id in ids for end in ("response", "params"))]
+    counts = Counter(re.sub("[^a-z0-9]", "", name.lower()) for name in [*names, "client"])
+    defects.extend(f"{name}: the name of {count} types" for name, count in counts.items() if count > 1)
+
+
 def check_vectors(directory):
     encodings = json.loads((directory / "encoding.json").read_text())
     proofs = json.loads((directory / "proofs.json").read_text())
@@ -99,6 +109,7 @@ for name, schema in schemas.items():
 for name, response in document["components"]["responses"].items():
     check_message(name, response)
 check_operations()
+check_names()
 if len(sys.argv) > 2:
     check_vectors(Path(sys.argv[2]))
 sys.exit("\n".join(defects) or None)

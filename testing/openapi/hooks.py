@@ -34,7 +34,7 @@ RULES = [
     # Some statuses are only those of holds or of payments, and amounts have 128 bits.
     ("find_payments|find_movements|find_holds", "status|min_amount|max_amount"),
     # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
-    ("submit", ".*"),
+    ("submit_transaction", ".*"),
     # A dry run takes only some operations, under the same rules, and its author must exist.
     ("dry_run", "operations.*|body[.].*"),
     # A published name must open a commitment on the ledger.
@@ -82,9 +82,26 @@ def filter_failure(context, failure, case, response):
     return not any(re.fullmatch(ids, id) and re.fullmatch(fields, field, re.DOTALL) for ids, fields in RULES)
 
 
+def require_listed_problems(document, operation):
+    """Replaces the default response, which suits generators, with exactly the listed statuses, codes and headers."""
+    del operation["responses"]["default"]
+    shared = document["components"]["responses"]["ErrorResponse"]
+    for status in operation["x-problems"]:
+        codes = document["x-problem-codes"][status]
+        pattern = "|".join("[0-9A-Z]{5}" if code == "SQLSTATE" else code for code in codes)
+        narrowed = {"properties": {"status": {"const": int(status)}, "code": {"pattern": f"^({pattern})$"}}}
+        schema = {"allOf": [{"$ref": "#/components/schemas/ProblemDetails"}, narrowed]}
+        headers = {name: {**it, "required": True} for name, it in shared["headers"].items() if status in it["description"]}
+        content = {"application/problem+json": {"schema": schema}}
+        operation["responses"][status] = {"description": "A problem.", "headers": headers, "content": content}
+
+
 @schemathesis.hook
 def before_load_schema(context, document):
     """Takes ids from the document's examples, because no pattern can express their checksums."""
+    for item in document["paths"].values():
+        for operation in item.values():
+            require_listed_problems(document, operation)
     for schema in document["components"]["schemas"].values():
         if schema.get("format", "").startswith("bech32m-"):
             schemathesis.openapi.format(schema["format"], strategies.sampled_from(schema["examples"]))

@@ -112,6 +112,8 @@ impl Suite {
             Self::Sql => libraries::install_for_sql_suite(),
             Self::Apps => {
                 tools::require(&[&table::CHROMIUM])?;
+                libraries::install_go_modules("testing/generators")?;
+                libraries::install_npm_packages("testing/generators")?;
                 libraries::install_npm_packages("contracts/tools")?;
                 libraries::install_npm_packages("sdk/typescript/test/runtimes")
             }

@@ -355,8 +355,8 @@ export type ContractFeePolicy = "exempt" | "deduct" | "refuse";
 export const ContractFeePolicy: c.Codec<ContractFeePolicy> = c.union(["exempt", null], ["deduct", null], ["refuse", null]);
 
 /** The fee that the payer pays on top of the amount. */
-export type Fee = { flat: Amount; basis_points: number; receiver: WalletId; contracts?: ContractFeePolicy };
-export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId, contracts: c.or(ContractFeePolicy, "refuse") });
+export type Fee = { flat: Amount; basis_points: number; receiver: WalletId; contracts?: ContractFeePolicy; treasury?: WalletId | null };
+export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId, contracts: c.or(ContractFeePolicy, "refuse"), treasury: c.option(WalletId) });
 
 /** The limits of one wallet class. `None` means no limit. */
 export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | null; max_day?: Amount | null };
@@ -1896,12 +1896,14 @@ export type ProblemDetails = {
   outcome: SubmitOutcome | null;
   /** The transaction whose outcome is unknown. */
   transaction_id: TransactionId | null;
+  /** With `external_id_taken`: the id of the transaction, user or wallet that has it. */
+  duplicate_of: string | null;
   /** With `ledger_restored`: the last block that the client is known to share with the ledger. */
   common_height: number | null;
   /** With `ledger_restored`: the event id of the end of that block. */
   resume_after: EventId | null;
 };
-export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId), common_height: c.option(c.u64), resume_after: c.option(EventId) });
+export const ProblemDetails: c.Codec<ProblemDetails> = c.struct({ type: c.string, title: c.string, status: c.u16, detail: c.string, code: c.string, field: c.option(c.string), position: c.option(c.u32), outcome: c.option(SubmitOutcome), transaction_id: c.option(TransactionId), duplicate_of: c.option(c.string), common_height: c.option(c.u64), resume_after: c.option(EventId) });
 
 /** The kind of a `Created` item. */
 export type ItemKind = "user" | "wallet" | "pending" | "bundle" | "schedule" | "action" | "order" | "payment_request";
@@ -2285,7 +2287,7 @@ export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "cle
 export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null], ["interbank", null]);
 
 /** The label that a transaction gave to one of its operations. */
-export type OperationLabel = {
+export type PaymentLabel = {
   /** The transaction's author, among whose payments the external id is unique. */
   namespace: UserId;
   /** The payment's id in the author's own system. */
@@ -2295,7 +2297,7 @@ export type OperationLabel = {
   /** The metadata. */
   metadata: { [key: string]: string };
 };
-export const OperationLabel: c.Codec<OperationLabel> = c.struct({ namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
+export const PaymentLabel: c.Codec<PaymentLabel> = c.struct({ namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.map(c.string) });
 
 /** One side of a posting. `height`, `position`, `posting` and `direction` identify it. */
 export type JournalEntry = {
@@ -2344,7 +2346,7 @@ export type JournalEntry = {
   /** The payment that the posting refunds. */
   refunded_payment: PaymentId | null;
   /** The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it. */
-  label: OperationLabel | null;
+  label: PaymentLabel | null;
   /** Whether a label that the entry may inherit is in a block that the node could not read. */
   label_unavailable: boolean;
   /** False if the posting only sets money aside or releases it, within one wallet. */
@@ -2356,7 +2358,7 @@ export type JournalEntry = {
   /** The wallet's held funds after this entry; null without a wallet. */
   reserved: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(OperationLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(PaymentLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2636,7 +2638,7 @@ export type PaymentView = {
   /** The id of the hold, bundle or schedule that made the payment. */
   item: string | null;
   /** Its own or inherited label, if it has one that the client may read. */
-  label: OperationLabel | null;
+  label: PaymentLabel | null;
   /** What has happened to it, oldest first. */
   timeline: PaymentStep[];
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them. */
@@ -2644,7 +2646,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, unrecovered: Amount, reference: c.string, item: c.option(c.string), label: c.option(OperationLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, unrecovered: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -2702,7 +2704,7 @@ export type HoldView = {
   /** The reference, or empty. */
   reference: string;
   /** The hold's label, if it has one that the client may read. */
-  label: OperationLabel | null;
+  label: PaymentLabel | null;
   /** Its captures, which can be refunded. */
   payments: PaymentId[];
   /** What has happened to it, oldest first. */
@@ -2710,7 +2712,7 @@ export type HoldView = {
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too. */
   is_complete: boolean;
 };
-export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, is_disputed: c.bool, amount: Amount, remaining: Amount, taken: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(OperationLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
+export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, is_disputed: c.bool, amount: Amount, remaining: Amount, taken: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(PaymentLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
 
 /** A page of holds, newest first. */
 export type HoldPage = {
@@ -2744,11 +2746,11 @@ export type PaymentRequestView = {
   /** The last time at which it can be paid. */
   expires_ms: number;
   /** The request's label, if it has one that the client may read. */
-  label: OperationLabel | null;
+  label: PaymentLabel | null;
   /** The payment, if there is one that the client may read. */
   payment: PaymentView | null;
 };
-export const PaymentRequestView: c.Codec<PaymentRequestView> = c.struct({ id: PaymentRequestId, status: PaymentRequestStatus, token: TokenId, symbol: c.string, decimals: c.u8, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, label: c.option(OperationLabel), payment: c.option(PaymentView) });
+export const PaymentRequestView: c.Codec<PaymentRequestView> = c.struct({ id: PaymentRequestId, status: PaymentRequestStatus, token: TokenId, symbol: c.string, decimals: c.u8, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, label: c.option(PaymentLabel), payment: c.option(PaymentView) });
 
 /** Money that a transaction would move or set aside. */
 export type DryRunMovement = {

@@ -100,8 +100,8 @@ impl Recorder {
         self.recording.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the response to a request of `payments`, of which some may have `failed`. The request
-    /// has a number if the run can be resumed.
+    /// Records the response to a request of `payments`, of which some may have `failed`. The
+    /// request has a number if the run can be resumed.
     pub fn record_response(
         &self,
         request: Option<usize>,

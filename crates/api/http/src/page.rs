@@ -98,8 +98,8 @@ fn prose(text: &str) -> Markup {
 }
 
 fn operation(document: &Value, method: &str, path: &str, operation: &Value) -> Markup {
-    let (problems, others): (Vec<_>, Vec<_>) =
-        operation.members("responses").partition(|(_, it)| it.get("$ref").is_some());
+    let others = operation.members("responses").filter(|(_, it)| it.get("$ref").is_none());
+    let problems = Vec::from_iter(operation.members(crate::openapi::problems::STATUSES_KEY));
     html! { section id={ "op-" (operation.text("operationId")) } {
         h3 { (request_line(method, path)) }
         (prose(&format!("{}. {}", operation.text("summary"), operation.text("description"))))
@@ -123,8 +123,8 @@ fn operation(document: &Value, method: &str, path: &str, operation: &Value) -> M
         }
         h4 { "Problems" }
         @for (status, _) in &problems { a href={ "#status-" (status) } { (status) } " " }
-        @for (status, it) in problems.iter().filter(|(_, it)| it.get("description").is_some()) {
-            (prose(&format!("{status}: {}", it.text("description"))))
+        @for (status, it) in problems.iter().filter(|(_, it)| *it != "") {
+            (prose(&format!("{status}: {}", plain(it))))
         }
     } }
 }

@@ -108,7 +108,7 @@ impl AccountKind {
 
 /// The label that a transaction gave to one of its operations.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct OperationLabel {
+pub struct PaymentLabel {
     /// The transaction's author, among whose payments the external id is unique.
     #[schema(value_type = schema::UserId)]
     pub namespace: UserId,
@@ -122,7 +122,7 @@ pub struct OperationLabel {
     pub metadata: BTreeMap<String, String>,
 }
 
-impl OperationLabel {
+impl PaymentLabel {
     /// Copies the label that a transaction of the author `namespace` gave.
     #[must_use]
     pub fn new(namespace: UserId, label: kanjo_types::label::Label<'_>) -> Self {
@@ -203,7 +203,7 @@ pub struct JournalEntry {
     pub refunded_payment: Option<PaymentId>,
     /// The operation's label, completed by that of the hold, bundle or payment from which the
     /// posting stems, as far as the client may read them. Proofs do not cover it.
-    pub label: Option<OperationLabel>,
+    pub label: Option<PaymentLabel>,
     /// Whether a label that the entry may inherit is in a block that the node could not read.
     #[serde(default)]
     pub label_unavailable: bool,
@@ -363,7 +363,7 @@ pub struct PaymentView {
     /// The id of the hold, bundle or schedule that made the payment.
     pub item: Option<String>,
     /// Its own or inherited label, if it has one that the client may read.
-    pub label: Option<OperationLabel>,
+    pub label: Option<PaymentLabel>,
     /// What has happened to it, oldest first.
     pub timeline: Vec<PaymentStep>,
     /// False if blocks that the node could not read, such as pruned ones, may hold the label or

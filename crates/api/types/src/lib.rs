@@ -39,7 +39,7 @@ pub mod timeline;
 mod token_ref;
 pub mod zones;
 
-pub use problem::{ErrorBody, PROBLEM_MEDIA_TYPE, status_of};
+pub use problem::{ErrorBody, PROBLEM_MEDIA_TYPE, ProblemIds, status_of};
 pub use token_ref::{TokenRef, TokenRefError};
 
 use borsh::{BorshDeserialize, BorshSerialize};

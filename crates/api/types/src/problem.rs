@@ -32,12 +32,20 @@ pub struct ErrorBody {
     pub position: Option<NonZeroU32>,
     /// The outcome of a transaction that was recorded but failed.
     pub outcome: Option<Box<SubmitOutcome>>,
-    /// The transaction whose outcome is unknown.
-    pub transaction_id: Option<Box<TransactionId>>,
-    /// With `external_id_taken`: the id of the transaction, user or wallet that has it.
-    pub duplicate_of: Option<Box<String>>,
+    /// The ids that some problems name. They share a box, which keeps every `Result` small.
+    #[serde(flatten)]
+    pub ids: Box<ProblemIds>,
     /// With `ledger_restored`: the end of the last block that the client shares with the ledger.
     pub resume_after: Option<Box<EventId>>,
+}
+
+/// The ids in an [`ErrorBody`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+pub struct ProblemIds {
+    /// The transaction whose outcome is unknown.
+    pub transaction_id: Option<TransactionId>,
+    /// With `external_id_taken`: the id of the transaction, user or wallet that has it.
+    pub duplicate_of: Option<String>,
 }
 
 impl ErrorBody {
@@ -51,8 +59,7 @@ impl ErrorBody {
             field: None,
             position: None,
             outcome: None,
-            transaction_id: None,
-            duplicate_of: None,
+            ids: Box::default(),
             resume_after: None,
         }
     }
@@ -71,15 +78,17 @@ impl ErrorBody {
 
     /// Names the transaction whose outcome is unknown.
     #[must_use]
-    pub fn with_transaction(self, id: TransactionId) -> Self {
-        Self { transaction_id: Some(Box::new(id)), ..self }
+    pub fn with_transaction(mut self, id: TransactionId) -> Self {
+        self.ids.transaction_id = Some(id);
+        self
     }
 
     /// Names what already has the external id of a request.
     #[must_use]
-    pub fn with_original(self, original: &ExternalIdRecord) -> Self {
+    pub fn with_original(mut self, original: &ExternalIdRecord) -> Self {
         let (id, detail) = crate::submit::describe_original(original);
-        Self { detail, duplicate_of: Some(id.into()), ..self }
+        (self.detail, self.ids.duplicate_of) = (detail, Some(id));
+        self
     }
 }
 
@@ -160,8 +169,8 @@ impl From<ErrorBody> for ProblemDetails {
             field,
             position: body.position.map(NonZeroU32::get),
             outcome: body.outcome.map(|it| *it),
-            transaction_id: body.transaction_id.map(|it| *it),
-            duplicate_of: body.duplicate_of.map(|it| *it),
+            transaction_id: body.ids.transaction_id,
+            duplicate_of: body.ids.duplicate_of,
             common_height: body.resume_after.as_ref().map(|it| it.height),
             resume_after: body.resume_after.map(|it| *it),
         }

@@ -48,7 +48,7 @@ enum SubmitResponse {
 /// bytes`, and the response is a Borsh `BatchSubmitResponse`, or JSON if the `Accept` header asks
 /// for `application/json`. Transactions in a request keep their order. If a request is refused as a
 /// whole, none of its transactions is recorded.
-#[utoipa::path(post, path = "/v1/transactions", tag = "transactions", operation_id = "submit",
+#[utoipa::path(post, path = "/v1/transactions", tag = "transactions", operation_id = "submit_transaction",
     request_body(content((schema::SignedTransaction = "application/json"), (schema::Binary = "application/octet-stream"))),
     responses(
         (status = 200, content((SubmitResponse = "application/json"), (schema::Binary = "application/octet-stream")),

@@ -1,5 +1,6 @@
 //! The relay's state machine: what to send, when to retry or park it, and how far the cursor may
-//! advance. It performs no I/O. Its times count from its creation, and its jitter comes from a seed.
+//! advance. It performs no I/O. Its times count from its creation, and its jitter comes from a
+//! seed.
 //!
 //! Every ordering key has a queue, and a message is ready when it heads the queues of all its keys.
 //! A broker's messages all have one key, and are sent in batches.

@@ -54,6 +54,7 @@ class Fee:
     basis_points: int  # Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
     receiver: WalletId  # The wallet that receives the fee.
     contracts: ContractFeePolicy = 'refuse'  # How the fee treats contracts.
+    treasury: WalletId | None = None  # The wallet from which customers are topped up, and to which they withdraw. A transfer from or to it has no fee if its owner is the author of the transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClassLimits:
@@ -1869,7 +1870,7 @@ class OperationStage:
     step: StagingStep  # The step.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class OperationLabelVariant:
+class OperationLabel:
     "Labels a user, a wallet or a payment. Labels are permanent in the history, so they must not contain personal data. The author must be the user, the wallet's owner, or their sponsor."
     target: LabelTarget  # What is labelled.
     external_id: str | None = None  # An id of at most 128 bytes from the author's own systems. It is unique among the author's ids for this kind of target, and cannot be changed. If absent, the target keeps the one that it has.
@@ -2072,7 +2073,7 @@ class OperationConfirmSettlement:
     other: TokenId  # The debtor's token.
     settled: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabelVariant | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationInterbankTransfer | OperationNetInterbank | OperationConfirmSettlement  # One operation of a transaction.
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationInterbankTransfer | OperationNetInterbank | OperationConfirmSettlement  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -3457,6 +3458,7 @@ class ProblemDetails:
     position: int | None = None  # The position of the fault in an SQL statement, in characters, starting at 1.
     outcome: SubmitOutcome | None = None  # The outcome of a transaction that was recorded but failed.
     transaction_id: TransactionId | None = None  # The transaction whose outcome is unknown.
+    duplicate_of: str | None = None  # With `external_id_taken`: the id of the transaction, user or wallet that has it.
     common_height: int | None = None  # With `ledger_restored`: the last block that the client is known to share with the ledger.
     resume_after: EventId | None = None  # With `ledger_restored`: the event id of the end of that block.
 
@@ -3688,7 +3690,7 @@ class WalletView:
 AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing", "interbank"]  # The kind of an account.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class OperationLabel:
+class PaymentLabel:
     "The label that a transaction gave to one of its operations."
     namespace: UserId  # The transaction's author, among whose payments the external id is unique.
     external_id: str | None = None  # The payment's id in the author's own system.
@@ -3720,7 +3722,7 @@ class JournalEntry:
     item: str | None = None  # The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
     payment_id: PaymentId | None = None  # The posting's id if it is a payment, which its receiver can refund.
     refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
-    label: OperationLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
+    label: PaymentLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
     label_unavailable: bool = False  # Whether a label that the entry may inherit is in a block that the node could not read.
     is_booked: bool  # False if the posting only sets money aside or releases it, within one wallet.
     booked: SignedAmount | None = None  # The wallet's booked balance after this entry, which includes its held funds; null without a wallet.
@@ -3887,7 +3889,7 @@ class PaymentView:
     unrecovered: Amount  # The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
     reference: str  # The reference, or empty.
     item: str | None = None  # The id of the hold, bundle or schedule that made the payment.
-    label: OperationLabel | None = None  # Its own or inherited label, if it has one that the client may read.
+    label: PaymentLabel | None = None  # Its own or inherited label, if it has one that the client may read.
     timeline: List[PaymentStep]  # What has happened to it, oldest first.
     is_complete: bool  # False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. The status and the sums do not depend on them.
     evidence: str | None = None  # The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`.
@@ -3923,7 +3925,7 @@ class HoldView:
     created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
     expires_ms: int  # The last time at which it can be captured.
     reference: str  # The reference, or empty.
-    label: OperationLabel | None = None  # The hold's label, if it has one that the client may read.
+    label: PaymentLabel | None = None  # The hold's label, if it has one that the client may read.
     payments: List[PaymentId]  # Its captures, which can be refunded.
     timeline: List[PaymentStep]  # What has happened to it, oldest first.
     is_complete: bool  # False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too.
@@ -3947,7 +3949,7 @@ class PaymentRequestView:
     reference: str  # The reference, or empty.
     created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
     expires_ms: int  # The last time at which it can be paid.
-    label: OperationLabel | None = None  # The request's label, if it has one that the client may read.
+    label: PaymentLabel | None = None  # The request's label, if it has one that the client may read.
     payment: PaymentView | None = None  # The payment, if there is one that the client may read.
 
 @dataclass(frozen=True, kw_only=True, slots=True)

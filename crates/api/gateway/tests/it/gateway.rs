@@ -171,7 +171,7 @@ async fn in_doubt_transaction_is_reported_as_unknown_at_the_deadline() {
     let signed = payment();
     let (status, problem) = pay(&url, &signed).await.expect_err("in doubt");
     assert_eq!((status, &*problem.code), (504, "outcome_unknown"));
-    assert_eq!(problem.transaction_id.as_deref(), Some(&signed.body.id()));
+    assert_eq!(problem.ids.transaction_id, Some(signed.body.id()));
     cluster.state().faults.clear();
     cluster.inject(0, Fault::RecordAndHang);
     // The node never responds, so only the gateway's deadline can end this request.

@@ -6,7 +6,7 @@
 mod example;
 pub(crate) mod json;
 mod ledger_types;
-mod problems;
+pub(crate) mod problems;
 
 use crate::codes::{Code, catalogue};
 use crate::page;
@@ -57,18 +57,19 @@ impl Document {
             own_paths().into_iter().for_each(|(path, item)| paths.set(path, item));
         }
         let codes = catalogue(codes);
-        let responses = problems::components(&codes);
+        let (responses, by_status) = (problems::components(&codes), problems::by_status(&codes));
         for (path, item) in members_mut(&mut json, "/paths") {
             for (method, operation) in members_mut(item, "") {
                 let right = right_of(&method.to_uppercase(), path).unwrap_or(Right::Public);
                 operation.set("security", security(right));
-                problems::add_to(operation, right, &responses);
+                problems::add_to(operation, right, &by_status);
                 complete_operation(operation);
             }
         }
         let schemas = schemas(&mut json);
         let components = json!({ "schemas": schemas, "responses": responses, "parameters": {}, "securitySchemes": schemes() });
         json.set("components", components);
+        json.set(problems::CODES_KEY, by_status);
         add_examples(&mut json);
         Self { json, codes }
     }
@@ -205,10 +206,21 @@ fn schemas(document: &mut Value) -> Map<String, Value> {
             referenced(&next).and_then(|it| available.remove_entry(it))
         {
             collect(&mut wanted, &mut schema);
+            qualify_constants(&name, &mut schema);
             used.insert(name, schema);
         }
     }
     used
+}
+
+/// Names the constants of an enum with the value `client`, which in generated Go would otherwise
+/// take the name of the client's own type.
+fn qualify_constants(name: &str, schema: &mut Value) {
+    let values = Vec::from_iter(schema.items("enum").iter().filter_map(Value::as_str));
+    if values.contains(&"client") {
+        let names = Vec::from_iter(values.iter().map(|value| format!("{name}_{value}")));
+        schema.set("x-enum-varnames", names);
+    }
 }
 
 /// Gives every JSON body without an example one. Bodies of the same type share it.

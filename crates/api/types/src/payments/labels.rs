@@ -8,7 +8,7 @@
 
 use super::history::{History, row_versions};
 use crate::history::VersionLink;
-use crate::journal::OperationLabel;
+use crate::journal::PaymentLabel;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::label::LabelTarget;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PostingLabel {
     /// The label, if there is one that the client may read.
-    pub label: Option<Arc<OperationLabel>>,
+    pub label: Option<Arc<PaymentLabel>>,
     /// Whether a label that it may inherit is in a block that could not be read.
     pub is_unavailable: bool,
 }
@@ -39,7 +39,7 @@ const UNAVAILABLE: PostingLabel = PostingLabel { label: None, is_unavailable: tr
 
 impl PostingLabel {
     /// Completes `own` with this inherited label. The labels of two authors are never mixed.
-    fn under(self, own: Option<Arc<OperationLabel>>) -> Self {
+    fn under(self, own: Option<Arc<PaymentLabel>>) -> Self {
         let label = match (own, self.label) {
             (Some(own), Some(inherited)) if own.namespace == inherited.namespace => {
                 let (own, mut merged) =
@@ -60,11 +60,11 @@ fn own_label(
     history: &impl History,
     body: &TransactionBody,
     index: u32,
-) -> Option<Arc<OperationLabel>> {
+) -> Option<Arc<PaymentLabel>> {
     body.operations.iter().skip(index as usize).find_map(|operation| {
         let (target, label) = operation.as_label()?;
         (target == LabelTarget::Operation(index) && history.may_read_label(body, operation))
-            .then(|| Arc::new(OperationLabel::new(body.author, label)))
+            .then(|| Arc::new(PaymentLabel::new(body.author, label)))
     })
 }
 
@@ -103,7 +103,7 @@ pub fn posting_labels<H: History>(
                 let own = index.and_then(|index| own_label(history, body, *index));
                 let inherited = inherited(history, entry, body, posting)?;
                 // Whoever pays a request is a stranger, and must not hide the payee's order number.
-                let yields = |own: &Arc<OperationLabel>| {
+                let yields = |own: &Arc<PaymentLabel>| {
                     matches!(posting.item, Some(Item::Request(_)))
                         && inherited.label.as_ref().is_some_and(|it| it.namespace != own.namespace)
                         && !history.reads_for(own.namespace)

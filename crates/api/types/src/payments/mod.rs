@@ -18,7 +18,7 @@ pub use labels::{
 pub use movements::{MovementPage, MovementView};
 pub use returns::{ReturnRow, Returns};
 
-use crate::journal::{OperationLabel, PaymentView};
+use crate::journal::{PaymentLabel, PaymentView};
 use crate::{TokenRef, schema};
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::{
@@ -223,7 +223,7 @@ pub struct HoldView {
     #[schema(examples("room 12"))]
     pub reference: String,
     /// The hold's label, if it has one that the client may read.
-    pub label: Option<OperationLabel>,
+    pub label: Option<PaymentLabel>,
     /// Its captures, which can be refunded.
     #[schema(value_type = Vec<schema::PaymentId>)]
     pub payments: Vec<PaymentId>,
@@ -274,7 +274,7 @@ pub struct PaymentRequestView {
     /// The last time at which it can be paid.
     pub expires_ms: u64,
     /// The request's label, if it has one that the client may read.
-    pub label: Option<OperationLabel>,
+    pub label: Option<PaymentLabel>,
     /// The payment, if there is one that the client may read.
     pub payment: Option<PaymentView>,
 }

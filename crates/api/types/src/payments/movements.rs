@@ -2,7 +2,7 @@
 
 use super::{HoldView, PaymentStatus, PaymentStep, PaymentStepKind, Returns};
 use crate::events::EventHold;
-use crate::journal::{OperationLabel, PaymentView};
+use crate::journal::{PaymentLabel, PaymentView};
 use crate::schema;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::{Amount, PaymentId, ResultCode, TokenId, WalletId};
@@ -60,7 +60,7 @@ pub struct MovementView {
     /// The id of the hold, request, schedule, bundle, action or refunded payment behind it.
     pub item: Option<String>,
     /// Its own or inherited label, if it has one that the client may read.
-    pub label: Option<OperationLabel>,
+    pub label: Option<PaymentLabel>,
     /// What has happened to it, oldest first.
     pub timeline: Vec<PaymentStep>,
     /// False if blocks that the node could not read may hold the label or further steps.

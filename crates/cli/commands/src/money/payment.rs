@@ -4,7 +4,7 @@
 use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenRef;
-use kanjo_api::journal::{OperationLabel, PaymentPage, PaymentView};
+use kanjo_api::journal::{PaymentLabel, PaymentPage, PaymentView};
 use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
@@ -151,7 +151,7 @@ pub(super) fn status_text(payment: &PaymentView) -> String {
 pub(super) fn print_timeline(
     session: &Session,
     token: TokenId,
-    label: Option<&OperationLabel>,
+    label: Option<&PaymentLabel>,
     steps: &[PaymentStep],
     is_complete: bool,
 ) {
@@ -241,7 +241,7 @@ pub(super) fn print_list<const N: usize>(
 }
 
 /// Returns the external id of a label, or an empty cell.
-pub(super) fn external_id(label: Option<&OperationLabel>) -> String {
+pub(super) fn external_id(label: Option<&PaymentLabel>) -> String {
     label.and_then(|it| it.external_id.clone()).unwrap_or_default()
 }
 

@@ -14,7 +14,7 @@ use crate::query::reader::Reader;
 use crate::query::rows::{LedgerRows, newest_location};
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
-use kanjo_api::journal::{JournalEntry, OperationLabel};
+use kanjo_api::journal::{JournalEntry, PaymentLabel};
 use kanjo_api::payments::{History as _, earlier_labels, item_label};
 use kanjo_auth::policy::{Rows as _, Viewer};
 use kanjo_store::index::IndexError;
@@ -108,7 +108,7 @@ fn event_bytes(event: &Event) -> usize {
 }
 
 /// Returns a label's external id, with its namespace.
-fn external_id_of(label: &OperationLabel) -> Option<(String, UserId)> {
+fn external_id_of(label: &PaymentLabel) -> Option<(String, UserId)> {
     Some((label.external_id.clone()?, label.namespace))
 }
 

@@ -5,7 +5,7 @@ use crate::query::reader::Reader;
 use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
 use jiff::tz::TimeZone;
-use kanjo_api::journal::{JournalEntry, OperationLabel, TokenUnit};
+use kanjo_api::journal::{JournalEntry, PaymentLabel, TokenUnit};
 use kanjo_api::payments::{PostingLabels, posting_labels};
 use kanjo_auth::policy::Viewer;
 use kanjo_ledger::Ledger;
@@ -39,7 +39,7 @@ impl Labeller {
     /// Adds the label of its posting to a journal entry.
     pub fn label(&mut self, entry: JournalEntry, labels: &PostingLabels) -> JournalEntry {
         let Some(found) = labels.get(&entry.posting) else { return entry };
-        let mut label: Option<OperationLabel> = found.label.as_deref().cloned();
+        let mut label: Option<PaymentLabel> = found.label.as_deref().cloned();
         if let Some(label) = &mut label {
             self.metadata_bytes += codec::length(&label.metadata);
             if self.metadata_bytes > METADATA_BYTES_MAX {

@@ -8,7 +8,7 @@ use crate::common::{ManualClock, admin, wait_until};
 use crate::events::poll;
 use kanjo_api::TokenRef;
 use kanjo_api::events::{Event, EventId};
-use kanjo_api::journal::{JournalEntry, OperationLabel, PaymentView, Statement, StatementQuery};
+use kanjo_api::journal::{JournalEntry, PaymentLabel, PaymentView, Statement, StatementQuery};
 use kanjo_auth::Scope;
 use kanjo_client::Client;
 use kanjo_types::label::LabelTarget;
@@ -148,7 +148,7 @@ pub fn order(operation: u32, external_id: &str) -> Operation {
 }
 
 /// Returns the external id of a label, after checking that it has the metadata of [`order`].
-pub fn order_of(label: Option<&OperationLabel>) -> Option<&str> {
+pub fn order_of(label: Option<&PaymentLabel>) -> Option<&str> {
     assert_eq!(label?.metadata["a"], "b");
     label?.external_id.as_deref()
 }

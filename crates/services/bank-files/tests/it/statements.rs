@@ -1,7 +1,7 @@
 //! Tests of `camt.052`, `camt.053`, `camt.054` and Zengin statements.
 
 use crate::schema::{HEADER, assert_valid};
-use kanjo_api::journal::{JournalEntry, OperationLabel, Period, Statement, TokenUnit};
+use kanjo_api::journal::{JournalEntry, PaymentLabel, Period, Statement, TokenUnit};
 use kanjo_bank_files::iso20022::camt::{self, Report};
 use kanjo_bank_files::statement::{Holder, OffLedger};
 use kanjo_bank_files::zengin;
@@ -79,7 +79,7 @@ fn receipt(reference: &str, external_id: Option<&str>, name: Option<&str>) -> St
     let entry = &mut statement.entries[0];
     entry.value_date = "2026-02-27".to_owned();
     entry.counterparty_name = name.map(str::to_owned);
-    entry.label = Some(OperationLabel {
+    entry.label = Some(PaymentLabel {
         namespace: Default::default(),
         external_id: external_id.map(str::to_owned),
         category: None,

@@ -261,7 +261,8 @@ pub(super) async fn lift(
 ) -> Result<Response> {
     let plan = move |manager: &Manager, _, Justification { reason: code, reference }| {
         let unknown = || problem::unknown_value("action", "id", &freeze.to_string());
-        // Another officer's freeze, such as one that a court has ordered, is that officer's to lift.
+        // Another officer's freeze, such as one that a court has ordered, is that officer's to
+        // lift.
         let row = manager.prover.record(Table::Actions, RowKey::item(freeze.0));
         let record = row.map_err(problem::of_proof)?.and_then(as_action);
         let own = record.filter(|it| it.maker == manager.user).map(|it| it.action);

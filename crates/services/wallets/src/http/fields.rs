@@ -127,8 +127,8 @@ impl From<kanjo_api::accounts::LabelView> for Label {
     }
 }
 
-impl From<kanjo_api::journal::OperationLabel> for Label {
-    fn from(view: kanjo_api::journal::OperationLabel) -> Self {
+impl From<kanjo_api::journal::PaymentLabel> for Label {
+    fn from(view: kanjo_api::journal::PaymentLabel) -> Self {
         Self { external_id: view.external_id, category: view.category, metadata: view.metadata }
     }
 }

@@ -3,7 +3,7 @@
 use super::fields::{Decimal, Label};
 use crate::manager::Manager;
 use crate::problem::Result;
-use kanjo_api::journal::OperationLabel;
+use kanjo_api::journal::PaymentLabel;
 use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep, PaymentStepKind};
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
@@ -99,7 +99,7 @@ impl Manager {
     }
 
     /// Returns a label if the manager gave it. Another author's label is that author's business.
-    pub(super) fn own_label(&self, label: Option<OperationLabel>) -> Label {
+    pub(super) fn own_label(&self, label: Option<PaymentLabel>) -> Label {
         label.filter(|label| label.namespace == self.user).map(Label::from).unwrap_or_default()
     }
 }

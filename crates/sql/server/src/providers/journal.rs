@@ -11,7 +11,7 @@ use super::scope::{Scope, scope_of};
 use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
-use kanjo_api::journal::{OperationLabel, booked_after, is_booked};
+use kanjo_api::journal::{PaymentLabel, booked_after, is_booked};
 use kanjo_api::payments::{StoredTransaction, posting_labels};
 use kanjo_sql_engine::catalog::{self, Cursor, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
@@ -23,7 +23,7 @@ use std::sync::{Arc, LazyLock};
 /// The data from which the columns of one row are computed.
 pub struct Cell<'a> {
     pub line: &'a JournalLine,
-    pub label: Option<&'a OperationLabel>,
+    pub label: Option<&'a PaymentLabel>,
     pub symbol: &'a str,
     pub decimals: u8,
     pub zone: &'a TimeZone,
@@ -42,7 +42,7 @@ impl Cell<'_> {
         Value::option(booked_after(self.line), |booked| Value::Signed(booked, decimals))
     }
 
-    fn label(&self, field: fn(&OperationLabel) -> &Option<String>) -> Value {
+    fn label(&self, field: fn(&PaymentLabel) -> &Option<String>) -> Value {
         Value::option(self.label.and_then(|label| field(label).as_ref()), Value::text)
     }
 }
@@ -139,7 +139,7 @@ impl RowReader {
         block: &Block,
         line: &JournalLine,
         env: &dyn Environment,
-    ) -> Result<Option<Arc<OperationLabel>>> {
+    ) -> Result<Option<Arc<PaymentLabel>>> {
         if line.height == 0
             || !self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read)
         {

@@ -12,7 +12,7 @@ use super::values::{Kind, Value, check_read_only, read_columns, table_schema};
 use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
 use kanjo_api::history::VersionLink;
-use kanjo_api::journal::OperationLabel;
+use kanjo_api::journal::PaymentLabel;
 use kanjo_api::payments::{History, PaymentStatus, Returns, StoredTransaction, posting_labels};
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::Content;
@@ -122,7 +122,7 @@ pub struct Cell<'a> {
     pub number: u32,
     pub posting: &'a Posting,
     pub returns: Returns,
-    pub label: Option<&'a OperationLabel>,
+    pub label: Option<&'a PaymentLabel>,
     pub unit: Option<&'a (String, u8)>,
     pub zone: &'a TimeZone,
 }
@@ -137,7 +137,7 @@ impl Cell<'_> {
         self.transaction.failure.map_or(made, |_| PaymentStatus::Failed)
     }
 
-    fn label(&self, field: fn(&OperationLabel) -> &Option<String>) -> Value {
+    fn label(&self, field: fn(&PaymentLabel) -> &Option<String>) -> Value {
         Value::option(self.label.and_then(|label| field(label).as_ref()), Value::text)
     }
 }
