@@ -55,7 +55,7 @@ fn every_suggested_command_works_verbatim() {
 
     let node = start(at, &dev);
     let lines = node.lines_until("Ctrl-C stops the node");
-    assert!(lines.iter().any(|line| line.contains("resumed at height 3")), "{lines:?}");
+    assert!(lines.iter().any(|line| line.contains("resumed at height 4")), "{lines:?}");
     node.terminate();
 }
 

@@ -40,7 +40,15 @@ impl Fixture {
     pub fn with(users: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("temp dir");
         let mut command = Command::new(KANJO);
-        command.args(["dev", "--data", "ledger", "--listen", "127.0.0.1:0", "--json"]);
+        command.args([
+            "dev",
+            "--no-wallets",
+            "--data",
+            "ledger",
+            "--listen",
+            "127.0.0.1:0",
+            "--json",
+        ]);
         command.current_dir(directory.path()).env_remove("KANJO_HOME").stderr(Stdio::null());
         let node = RunningProcess::start(command);
         let api = node.process.api().expect("an address").to_owned();

@@ -167,7 +167,7 @@ class TransactionBuilder(PlainOperations["TransactionBuilder"]):
             self._idempotency_key = key
         self._operations.append(operation)
         if any(value is not None for value in options.values()):
-            label = t.OperationLabelVariant(
+            label = t.OperationLabel(
                 target=self._target_of(operation),
                 external_id=options.get("external_id"),
                 category=options.get("category"),

@@ -261,12 +261,14 @@ mod tests {
     fn the_table_has_the_columns_of_the_explorer() {
         let fees = vec![TokenAmount { token: TokenId(7), amount: Amount(1500) }];
         let lines = table(&[block(1_002, 8_192, fees), block(7, 1, Vec::new())], &[]).lines();
+        let row = |start: &str, fees: &str| format!("{start}  {fees:>31}");
+        let unknown_token = "1,500 smallest units of token 7";
         assert_eq!(
             lines,
             [
-                "height  time                      producer  transactions              fees",
-                " 1,002  2026-11-21T10:45:09.123Z  node-1           8,192  1,500 of token 7",
-                "     7  2026-11-21T10:45:09.123Z  node-1               1                 0",
+                row("height  time                      producer  transactions", "fees"),
+                row(" 1,002  2026-11-21T10:45:09.123Z  node-1           8,192", unknown_token),
+                row("     7  2026-11-21T10:45:09.123Z  node-1               1", "0"),
             ]
         );
     }

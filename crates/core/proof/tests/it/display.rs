@@ -121,7 +121,9 @@ fn a_wallet_shows_reserved_and_claimed_amounts() {
     wallet.id = state.wallet;
     let id = wallet.id;
     let ledger = Ledger::new(1, vec![Record::Wallet(wallet), Record::WalletState(state)]);
-    let text = ledger.wallet(id).check(&ledger.genesis).expect("checks").to_string();
-    let line = "\n  998000 of token 1, 1250 on hold, 450 owed in claims\n";
+    let statement = ledger.wallet(id).check(&ledger.genesis).expect("checks");
+    let text = statement.display(&|_, amount| amount.to_decimal(2) + " USD").to_string();
+    let line =
+        "\n  9992.50 USD booked, 12.50 USD held, 9980.00 USD available, 4.50 USD owed in claims\n";
     assert!(text.contains(line), "{text}");
 }

@@ -702,6 +702,7 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
         _ if path.contains("/users/") => ledger.users[0].to_string(),
         _ if path.contains("/holds/") => kanjo_types::PendingId([1; 16]).to_string(),
         _ if path.contains("-requests/") => kanjo_types::PaymentRequestId([1; 16]).to_string(),
+        _ if path.contains("/movements/") => format!("{}-0", payment.body.id()),
         _ if path.contains("/tokens/") => "1".to_owned(),
         _ if path.contains("/orders/") => kanjo_types::OrderId([1; 16]).to_string(),
         _ => payment.body.id().to_string(),

@@ -136,11 +136,14 @@ fn a_reversal_that_follows_money_reports_each_payment_to_its_own_parties() {
         value_date: None,
         overdraw: Vec::new(),
     });
+    // The two parts come in the order of their payers' ids, which derive from the genesis.
+    let mut seen = it.seen(&it.customer(1), None);
+    seen[..2].sort();
     assert_eq!(
-        it.seen(&it.customer(1), None),
+        seen,
         [
-            "funds.reversed 600 w1",
             "funds.reversed 400 w1",
+            "funds.reversed 600 w1",
             "payment.reversed 1000 returned=1000 w1"
         ]
     );

@@ -30,8 +30,9 @@ impl Scenario {
     /// Returns whether it has a payment.
     pub fn pays(&self) -> bool {
         // A call has another size than a transfer, so it would use the log budget differently.
+        // A treasury's exemption from the fee does not extend to calls.
         let has = |text| self.lines.iter().any(|(_, line)| line.contains(text));
-        has(" pays ") && !has("log_bytes")
+        has(" pays ") && !has("log_bytes") && !has(", treasury ")
     }
 }
 
