@@ -290,6 +290,9 @@ pub(super) async fn chargeback(command: Command<NewChargeback>) -> Result<Respon
             paid.ok_or_else(|| problem::certain_failure(ResultCode::NotReversible, "payment"))?;
         let token = manager.token_of(paid.token)?;
         let amount = amount.map(|it| it.units(&token)).transpose()?;
+        if amount.is_some_and(|amount| amount > paid.amount) {
+            return Err(problem::certain_failure(ResultCode::ReversalExceedsPayment, "amount"));
+        }
         let action = AdminAction::Reverse {
             token: token.id,
             payments: vec![PaymentPart { payment: paid.id, amount }],

@@ -18,10 +18,10 @@ use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_client::ProvenToken;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
-use kanjo_types::label::LabelKind;
+use kanjo_types::label::{ExternalIdRecord, LabelKind, LabelSubject};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::RowKey;
-use kanjo_types::{Operation, Refusal, ResultCode};
+use kanjo_types::{Operation, Refusal, ResultCode, TransactionId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -143,10 +143,46 @@ impl Manager {
             let original = key.map_or(Ok(None), |key| self.client.external_id(key));
             if let Some(original) = original.map_err(problem::of_query)? {
                 let taken = problem::certain_failure(ResultCode::ExternalIdTaken, field);
-                return Ok(Some(taken.body.with_original(&original)));
+                let mut problem = taken.body.with_original(&original);
+                if let Some(noun) = self.unpaid_kind(&original) {
+                    problem.detail = format!(
+                        "The external id {id:?} belongs to a {noun}, which may not have been paid. \
+                         Look for its payment at /v1/payments?external_id=. To pay or capture it, \
+                         leave the external id out."
+                    );
+                }
+                return Ok(Some(problem));
             }
         }
         Ok(None)
+    }
+
+    /// Returns what has an external id, if that moves no money by itself.
+    fn unpaid_kind(&self, original: &ExternalIdRecord) -> Option<&'static str> {
+        let LabelSubject::Payment { transaction, operation } = original.subject else {
+            return None;
+        };
+        let body = self.client.transaction(transaction).ok()?.transaction.body;
+        match body.operations.get(operation as usize)? {
+            Operation::Reserve(_) => Some("hold"),
+            Operation::RequestPayment(_) => Some("payment request"),
+            _ => None,
+        }
+    }
+
+    /// Returns the transaction that has paid the request, or last captured the hold, of a failed
+    /// operation.
+    fn first_payment(&self, operation: &Operation, result: ResultCode) -> Option<TransactionId> {
+        let payment = match (result, operation) {
+            (ResultCode::PaymentRequestPaid, Operation::PayRequest(it)) => {
+                self.client.payment_request(it.request).ok()?.payment?.id
+            }
+            (ResultCode::AlreadySettled, Operation::Post { pending, .. }) => {
+                self.client.hold(*pending).ok()?.payments.pop()?
+            }
+            _ => return None,
+        };
+        Some(payment.transaction)
     }
 
     /// Completes the problem of a transaction that was recorded as failed.
@@ -156,29 +192,41 @@ impl Manager {
         failure: ErrorBody,
         (kind, external_ids): (LabelKind, &[(String, String)]),
     ) -> Result<ErrorBody> {
-        let Some(outcome @ SubmitOutcome::Recorded { failed_operation: Some(index), .. }) =
+        let Some(outcome @ SubmitOutcome::Recorded { result, failed_operation: Some(index), .. }) =
             failure.outcome.as_deref()
         else {
             return Ok(failure);
         };
         let taken = taken_external_id(&receipt.body, outcome);
-        Ok(match self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
-            Some(duplicate) => duplicate.with_outcome(outcome.clone()),
-            None => {
-                let operations = &receipt.body.operations;
-                let remedy =
-                    operations.get(*index as usize).and_then(|it| self.remedy(it, outcome));
-                let detail = remedy.unwrap_or_else(|| failure.detail.clone());
-                ErrorBody { field: T::field_of(operations, *index), detail, ..failure }
-            }
-        })
+        if let Some(duplicate) = self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
+            return Ok(duplicate.with_outcome(outcome.clone()));
+        }
+        let (operations, mut problem) = (&receipt.body.operations, failure.clone());
+        // The ledger does not tell which payee is unavailable, and names the first.
+        problem.field =
+            T::field_of(operations, *index).filter(|_| *result != ResultCode::WalletUnavailable);
+        if let Some(operation) = operations.get(*index as usize) {
+            problem.detail = self.remedy(operation, *result).unwrap_or(problem.detail);
+            problem.ids.duplicate_of =
+                self.first_payment(operation, *result).map(|it| it.to_string());
+        }
+        Ok(problem)
     }
 
     /// Describes a failure that only whoever runs the manager can mend.
-    fn remedy(&self, operation: &Operation, outcome: &SubmitOutcome) -> Option<String> {
-        let SubmitOutcome::Recorded { result, .. } = outcome else { return None };
+    fn remedy(&self, operation: &Operation, result: ResultCode) -> Option<String> {
         let (user, treasury) = (self.user, self.treasury);
         match (result, operation) {
+            (ResultCode::ClaimOpen, _) => Some(
+                "The payer owes money from a chargeback; see `owed` in its balances. Once it has \
+                 the funds, settle that with 'kanjo claim list' and 'kanjo claim settle'."
+                    .to_owned(),
+            ),
+            (ResultCode::WalletUnavailable, _) => Some(
+                "A payee cannot receive this money: it is frozen, closed, not approved, or would \
+                 exceed its balance limit. If it is a customer, check it and its balances."
+                    .to_owned(),
+            ),
             (
                 ResultCode::QuotaExceeded,
                 Operation::CreateUser { .. } | Operation::SetAttribute { .. },
@@ -232,8 +280,11 @@ impl<T: RequestBody> Command<T> {
         self,
         plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
     ) -> Result<Json<DryRun>> {
-        let Self { api, may_fund, intent: Intent { client, .. }, body, .. } = self;
+        let Self { api, may_fund, intent: Intent { client, .. }, label_kind, body } = self;
         api.blocking(move |manager| {
+            if let Some(problem) = manager.duplicate(label_kind, &body.external_ids(), |_| true)? {
+                return Err(problem.into());
+            }
             let plan = plan(manager, Rights::of(manager, &client, may_fund)?, body)?;
             manager.dry_run(&client, plan.into()).map(Json)
         })

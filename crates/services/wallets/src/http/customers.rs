@@ -131,6 +131,9 @@ pub(super) struct Balance {
     available: Decimal,
     /// The booked balance, as on a statement: the balance and the held money.
     booked: SignedDecimal,
+    /// What chargebacks could not take from the wallet. While it is above zero, the wallet cannot
+    /// pay.
+    owed: Decimal,
     /// The payments that freezes block now; null if there are none.
     #[schema(value_type = Option<schema::Direction>)]
     frozen: Option<Direction>,
@@ -169,6 +172,7 @@ impl Manager {
             held: Decimal::new(view.reserved, view.decimals),
             available: Decimal::new(view.available, view.decimals),
             booked: SignedDecimal::new(view.booked, view.decimals),
+            owed: Decimal::new(view.claims, view.decimals),
             frozen: view.frozen,
             freezes: view.freezes,
             token: view.symbol,

@@ -149,6 +149,7 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
         movement.filter(|it| matches!(it, MovementKind::TopUp | MovementKind::Withdrawal));
     let object = funding.map_or("payment", MovementKind::name);
     Some(match kind {
+        FundsIssued | FundsRedeemed if funding.is_none() => "funds.moved".to_owned(),
         PaymentSucceeded | FundsIssued | FundsRedeemed => format!("{object}.succeeded"),
         PaymentDeclined | FundsDeclined => format!("{object}.declined"),
         FundsSeized | FundsReversed | FundsMoved | InterestPaid | InterbankSettled | ClaimPaid => {
@@ -291,6 +292,10 @@ impl Manager {
             let Some(view) = unless_pruned(problem::optional(self.client.hold(id)))? else {
                 return Ok(true);
             };
+            // Nor does a second capture of a hold.
+            if source.result == ResultCode::AlreadySettled && !view.payments.is_empty() {
+                return Ok(false);
+            }
             event.hold = self.hold_details(view.as_of(at, source.hold.as_deref()))?;
             return Ok(event.hold.is_some());
         }
@@ -323,7 +328,9 @@ impl Manager {
         types: &[TypePattern],
     ) -> Result<Option<(Event, Vec<Party>)>> {
         let is_foreign_failure = source.failed_operation.is_some() && source.author != self.user;
-        if is_foreign_failure || type_of(source.kind, None).is_none() {
+        // Like a duplicate, a second payment of a request declines nothing.
+        let is_repeat = source.result == ResultCode::PaymentRequestPaid;
+        if is_foreign_failure || is_repeat || type_of(source.kind, None).is_none() {
             return Ok(None);
         }
         self.client.require_height(source.height);

@@ -19,7 +19,7 @@ pub(super) const WITHDRAWAL_REFERENCE: &str = "withdrawal";
 pub(super) enum MovementKind {
     TopUp,
     Withdrawal,
-    /// Any rule of the ledger but issuance and redemption.
+    /// Any other. Of issuances and redemptions, these are those of the treasury itself.
     Posting(PostingKind),
 }
 
@@ -35,8 +35,6 @@ impl MovementKind {
     fn all() -> impl Iterator<Item = Self> {
         // The binary form of a posting's kind is its number.
         let postings = (0..=u8::MAX).filter_map(|number| codec::from_bytes(&[number]).ok());
-        let postings =
-            postings.filter(|it| !matches!(it, PostingKind::Issue | PostingKind::Redeem));
         postings.map(Self::Posting).chain([Self::TopUp, Self::Withdrawal])
     }
 }
@@ -61,7 +59,7 @@ impl PartialSchema for MovementKind {
     fn schema() -> RefOr<Schema> {
         let description = "What a movement is: mostly a `top_up`, `payment`, `capture`, `split`, \
             `schedule`, `refund`, `reversal` or `withdrawal`. The two payments of an exchange have \
-            the kind `bundle`.";
+            the kind `bundle`, and what the issuer gives to the treasury has the kind `issue`.";
         let names = Some(Self::all().map(Self::name));
         let schema = ObjectBuilder::new().schema_type(Type::String).enum_values(names);
         schema.description(Some(description)).into()
@@ -87,8 +85,8 @@ impl Manager {
             Ok(party.is_some_and(|it| it.kind == PartyKind::Customer))
         };
         Ok(match (kind, reference) {
-            (PostingKind::Issue, _) => MovementKind::TopUp,
-            (PostingKind::Redeem, _) => MovementKind::Withdrawal,
+            (PostingKind::Issue, _) if to != Some(self.treasury) => MovementKind::TopUp,
+            (PostingKind::Redeem, _) if from != Some(self.treasury) => MovementKind::Withdrawal,
             (PostingKind::Payment, TOP_UP_REFERENCE) if is_treasury(from) && is_customer(to)? => {
                 MovementKind::TopUp
             }

@@ -1,7 +1,7 @@
 //! The list of all movements, duplicates, batches, and the actions that need a second officer.
 
 use super::processes::Bank;
-use super::{App, assert_includes, each, funding, kanjo, split, start, with, yen};
+use super::{App, assert_includes, each, funding, invoice, kanjo, split, start, with, yen};
 use serde_json::{Value, json};
 
 fn order(body: Value, number: &str) -> Value {
@@ -41,7 +41,7 @@ fn assert_every_filter_finds_what_matches(app: &App) {
     let statement = app.get("customers/alice/statement?token=JPY").ok();
     let booked = json!(["top_up", "top_up", "payment", "refund", "withdrawal"]);
     assert_eq!(each(&statement["entries"], "kind"), booked);
-    app.get("payments?kind=issue").is(400, "bad_request");
+    app.get("payments?kind=gift").is(400, "bad_request");
     let disguised = with(with(yen("1"), "to", "treasury"), "reference", "withdrawal");
     app.post("payments", "", disguised).is(400, "bad_request");
 }
@@ -78,6 +78,9 @@ fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
             assert_includes(&again.json(), &named);
         }
     }
+    let tried = app.post("dry-runs/payments", "", order(yen("600"), "order"));
+    tried.is(422, "external_id_taken");
+    assert!(firsts.iter().any(|it| it["transaction_id"] == tried.json()["duplicate_of"]));
     let twin = app.post("customers", "", json!({ "external_id": "alice" })).json();
     assert_eq!(twin["duplicate_of"], app.get("customers/alice").ok()["id"]);
     assert_eq!(kinds(&app, "status=failed"), json!([]));
@@ -193,4 +196,58 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
     approve(&app, "chargebacks");
     assert_eq!(reversed(), "5.00");
     assert_eq!(kinds(&app, "kind=fee&customer=treasury"), json!(["fee", "fee", "fee"]));
+}
+
+#[test]
+fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declines_nothing() {
+    let (_dev, app) = start();
+    let request = app.post("payment-requests", "", order(invoice("5"), "invoice")).id();
+    let hold = app.post("holds", "", order(yen("7"), "stay")).id();
+    let early = app.post("payments", "", order(yen("7"), "stay"));
+    assert!(early.text.contains("a hold, which may not have been paid"), "{}", early.text);
+    for (path, body, code) in [
+        (
+            format!("payment-requests/{request}/pay"),
+            json!({ "from": "alice" }),
+            "payment_request_paid",
+        ),
+        (format!("holds/{hold}/capture"), json!({}), "already_settled"),
+    ] {
+        let first = app.post(&path, "", body.clone()).ok();
+        let second = app.post(&path, "", body);
+        second.is(422, code);
+        assert_eq!(second.json()["duplicate_of"], first["transaction_id"]);
+    }
+    let events = app.get("events?limit=100").ok()["events"].take();
+    assert!(!events.to_string().contains("declined"), "{events}");
+    assert_eq!(kinds(&app, "status=failed"), json!([]));
+    // The money that the issuer gave to the treasury is no top-up.
+    assert_eq!(each(&events, "type")[0], "funds.moved");
+    assert_eq!(kinds(&app, "kind=top_up"), json!(["top_up"]));
+}
+
+#[test]
+fn a_chargeback_that_leaves_a_claim_shows_what_is_owed() {
+    let (dev, app) = start();
+    kanjo(
+        &dev,
+        "token create USD --name Dollar --decimals 2 --issuer operator --charter regulated",
+    );
+    kanjo(&dev, "token role set USD reverser=manager");
+    kanjo(&dev, "token issue USD manager 200");
+    let dollars = |body| with(body, "token", "USD");
+    let of_shop = |amount| with(dollars(funding(amount)), "customer", "shop");
+    app.post("top-ups", "", dollars(funding("100"))).ok();
+    let payment = app.post("payments", "", dollars(yen("100"))).id();
+    app.post("withdrawals", "", of_shop("60")).ok();
+    let chargeback = json!({ "payment": payment, "reason": "FRAUD" });
+    let too_much = with(chargeback.clone(), "amount", "100.01");
+    app.post("chargebacks", "", too_much).is(422, "reversal_exceeds_payment");
+    app.post("chargebacks", "", chargeback).ok();
+    let shown = app.get(&format!("payments/{payment}")).ok();
+    assert_includes(&shown, &json!({ "reversed": "100.00", "unrecovered": "60.00" }));
+    app.post("top-ups", "", of_shop("70")).ok();
+    assert_eq!(app.get("customers/shop/balances").ok()["balances"][0]["owed"], "60.00");
+    let refused = app.post("withdrawals", "", of_shop("1"));
+    assert!(refused.text.contains("kanjo claim settle"), "{}", refused.text);
 }
