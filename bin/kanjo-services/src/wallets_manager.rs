@@ -22,6 +22,10 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// How long the manager of a node waits for that of the node's previous run to end.
+const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Commands of the Wallets Manager.
 #[derive(Debug, Subcommand)]
@@ -194,6 +198,12 @@ fn bind(args: &ServeArgs) -> CliResult<TcpListener> {
 
 fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let directory = args.data.open()?;
+    let is_child = args.ledger.is_some() && args.stop_with_stdin;
+    // The manager of a node that was killed still finishes its requests.
+    let deadline = Instant::now() + PREDECESSOR_TIMEOUT;
+    while is_child && directory.is_served()? && Instant::now() < deadline {
+        std::thread::sleep(Duration::from_millis(100));
+    }
     let limits = args.limits.limits()?;
     let passphrase = passphrase(ctx, &directory.settings()?.keys())?;
     let keyring = Keyring::open(directory, passphrase).map_err(keyring_error)?;
@@ -201,7 +211,7 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     let nodes = args.ledger.as_ref().map_or(ctx.node_url(), |_| client.url()).to_owned();
     let policy = kanjo_cli_kit::proven::policy()?;
     let access = args.access.config();
-    match args.ledger.is_some() && args.stop_with_stdin {
+    match is_child {
         true => log_as_child(),
         false => log_to_stderr(),
     }

@@ -109,21 +109,28 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     let treasury = WalletId::derive(chain, user, 0);
     let key_file = directory.path().join("api.key");
     let own = Files::open(&[directory.path().to_owned()], &[])?;
-    // A node repeats this command at every start, at which its clock may still need confirmation.
-    let is_repeat_too_early = !own.is_empty() && session.status.not_ready.is_some();
-    let is_registered = is_repeat_too_early || session.client.user(user).optional()?.is_some();
+    // The webhook comes first, so that a bad URL is refused before the ledger changes.
+    let secret_file = args.webhook.as_ref();
+    let secret_file = secret_file.map(|url| webhook::set_default(&directory, &session, url));
+    let secret_file = secret_file.transpose()?;
+    // A manager inside the directory of a running node uses that node's local key. The node repeats
+    // this command at every start, when it may not be able to answer queries yet.
+    let is_attached = local_node.is_some_and(|ledger| directory.path().starts_with(ledger));
+    let is_registered =
+        (is_attached && !own.is_empty()) || session.client.user(user).optional()?.is_some();
     let sent = (!is_registered).then(|| register(ctx, &mut session, args, access)).transpose()?;
+    if let Some(SendOutcome::Drafted { draft, .. }) = &sent {
+        return ctx.output(&json!({ "user": user, "sent": sent }), || {
+            say!("Wrote the registration of {user} to {}.", draft.display());
+            say!("Have an operator sign and submit it. Then repeat this command without --draft.");
+        });
+    }
     if own.is_empty() {
         add_api_key(own, FIRST_CLIENT, &FIRST_SCOPES, &key_file)?;
     }
     if let Some(ledger) = &args.ledger {
-        // A manager inside the directory of a running node uses that node's local key.
-        let is_attached = local_node.is_some() && directory.path().starts_with(ledger);
         enroll(&directory, ledger, args, is_attached)?;
     }
-    let secret_file = args.webhook.as_ref();
-    let secret_file = secret_file.map(|url| webhook::set_default(&directory, &session, url));
-    let secret_file = secret_file.transpose()?;
     let data = directory.path().display();
     let json = json!({
         "data": directory.path(), "public": public, "user": user, "treasury": treasury,
@@ -147,13 +154,24 @@ fn create(ctx: &Context, directory: &Directory, genesis: &Genesis, args: &InitAr
     let passphrase_file = args.new_passphrase_file.as_deref();
     let passphrase_file = passphrase_file.map(|it| relative_to(directory, it)).transpose()?;
     let mut entries = path.read_dir().into_iter().flatten().flatten();
-    if entries.any(|it| Some(Path::new(&it.file_name())) != passphrase_file.as_deref()) {
+    // An interrupted run may have left these. Its key is used, and never replaced.
+    let own_files = ["auth", "genesis.json", "signing-key.json"].map(Path::new);
+    let is_own = |name: &Path| {
+        own_files.contains(&name)
+            || Some(name) == passphrase_file.as_deref()
+            || name.extension().is_some_and(|it| it == "tmp")
+    };
+    let left = KeyStore::new(path).load(KEY_NAME).ok();
+    let has_foreign_auth = left.is_none() && args.key.is_none() && path.join("auth").exists();
+    if has_foreign_auth || entries.any(|it| !is_own(Path::new(&it.file_name()))) {
         return Err(CliError::file(path, "it is not empty").hint("choose another --data"));
     }
     private_dir(path)?;
     let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
     let public_key = if let Some(uri) = &uri {
         ctx.public_key(uri)?
+    } else if let Some(key) = left.filter(|_| args.key.is_none()) {
+        key.public()
     } else {
         let key = match &args.key {
             Some(given) => ctx.key(given)?.renamed(KEY_NAME)?,

@@ -2,20 +2,23 @@
 
 use super::{DataArg, keyring_error, passphrase, relative_to, require_encrypted};
 use clap::Args;
+use kanjo_auth::files::{read_private, write_private};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, grouped, note};
 use kanjo_cli_kit::proven::{policy, untrusted};
 use kanjo_cli_kit::say;
+use kanjo_cli_kit::submit::access_of;
 use kanjo_client::ProveError;
 use kanjo_client::keys::{KeyError, KeyStore};
 use kanjo_custody::pkcs11;
+use kanjo_types::Access;
 use kanjo_wallets::Keyring;
 use kanjo_wallets::directory::{Directory, KeyEntry};
 use kanjo_wallets::rotation::{self, Options, Report, RotationError};
 use serde_json::json;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// Interval between lines of progress.
@@ -58,13 +61,32 @@ pub struct RotateKeyArgs {
     rate: Option<NonZeroU32>,
 }
 
+/// Returns the path of a new key's passphrase as the settings keep it. If the directory holds the
+/// `old` one, it gets a copy of the new one too, because its backup must suffice to sign.
+fn keep_passphrase(directory: &Directory, file: &Path, old: Option<&Path>) -> CliResult<PathBuf> {
+    let path = relative_to(directory, file)?;
+    if path.is_relative() || !old.is_some_and(Path::is_relative) {
+        return Ok(path);
+    }
+    let passphrase = read_private(file)?;
+    let is_usable = |name: &PathBuf| {
+        let copy = directory.path().join(name);
+        !copy.exists() || read_private(&copy).is_ok_and(|it| it == passphrase)
+    };
+    let mut names = (2..u16::MAX).map(|number| PathBuf::from(format!("passphrase-{number}")));
+    let name = names.find(is_usable).ok_or_else(|| CliError::usage("too many passphrases"))?;
+    write_private(&directory.path().join(&name), &passphrase)?;
+    Ok(name)
+}
+
 /// Opens the directory's keys, and adds the new one to them.
 fn add_key(ctx: &Context, directory: &Directory, args: &RotateKeyArgs) -> CliResult<Keyring> {
     let settings = directory.settings()?;
+    let inherited = settings.keys().pop().and_then(|key| key.passphrase_file);
     // Unless it has its own, the new key has the passphrase of its predecessor.
     let passphrase_file = match &args.new_passphrase_file {
-        Some(file) => Some(relative_to(directory, file)?),
-        None => settings.keys().pop().and_then(|key| key.passphrase_file),
+        Some(file) => Some(keep_passphrase(directory, file, inherited.as_deref())?),
+        None => inherited,
     };
     let passphrase = passphrase(ctx, &settings.keys())?;
     let keyring = Keyring::open(directory.clone(), passphrase).map_err(keyring_error)?;
@@ -83,7 +105,18 @@ fn add_key(ctx: &Context, directory: &Directory, args: &RotateKeyArgs) -> CliRes
         }
         public
     };
-    keyring.add(KeyEntry { public_key, pkcs11, passphrase_file }).map_err(keyring_error)?;
+    let is_restored = settings.former_keys.contains(&public_key) && {
+        let user = settings.user(directory.genesis()?.chain_id());
+        access_of(&ctx.client()?, user)? == Access::Single(public_key)
+    };
+    let entry = KeyEntry { public_key, pkcs11, passphrase_file };
+    let added = if is_restored { keyring.return_to(entry) } else { keyring.add(entry) };
+    added.map_err(keyring_error).map_err(|error| match &*error.code {
+        "wrong_passphrase" if args.new_passphrase_file.is_none() => error.hint(
+            "the old key has another passphrase; name the new one's with --new-passphrase-file",
+        ),
+        _ => error,
+    })?;
     Ok(keyring)
 }
 
@@ -134,8 +167,10 @@ fn rotation_error(error: RotationError) -> CliError {
         RotationError::Build(_) | RotationError::Custody(_) | RotationError::KeyUnavailable(_) => {
             CliError::new("signing_unavailable", error)
         }
-        RotationError::ManagerKeysChanged(_) => CliError::new("keys_changed", error)
-            .hint("if another copy of the directory was rotated, pass its key as --new-key"),
+        RotationError::ManagerKeysChanged(_) => CliError::new("keys_changed", error).hint(
+            "pass as --new-key the key of another copy that was rotated, or after a restore of \
+            the ledger the key of that time",
+        ),
         RotationError::Refused(code) => CliError::new(code, error),
     }
 }

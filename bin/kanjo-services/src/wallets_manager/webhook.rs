@@ -18,7 +18,7 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     kanjo wallets-manager webhook shop --url https://shop.example/hook --data ./manager\n  \
-    kanjo wallets-manager webhook books --url https://erp.example/in --type '*.succeeded' --data ./manager\n  \
+    kanjo wallets-manager webhook erp --url https://erp.example --type 'hold.*' --data ./manager\n  \
     kanjo wallets-manager webhook --data ./manager\n\n\
     A running manager applies the change within a second. A webhook that exists keeps its secret\n\
     and its cursor, and gets all other settings anew. 'kanjo events' has the commands for its\n\
@@ -128,7 +128,10 @@ pub(super) fn set_default(
         WebhookSettings { endpoint, types: Vec::new(), after, delivery }
     };
     url.clone_into(&mut settings.endpoint.url);
-    webhook.save(directory, &settings).map_err(webhook_error)?;
+    webhook.save(directory, &settings).map_err(|error| {
+        let error = webhook_error(error);
+        CliError { message: format!("the webhook's URL: {}", error.message), ..error }
+    })?;
     Ok(webhook.secret_file())
 }
 

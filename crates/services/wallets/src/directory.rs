@@ -116,7 +116,8 @@ impl Settings {
     }
 
     /// Returns the manager's own user, whose id derives from its first key.
-    pub(crate) fn user(&self, chain: ChainId) -> UserId {
+    #[must_use]
+    pub fn user(&self, chain: ChainId) -> UserId {
         UserId::derive(chain, &Access::Single(self.first_key()), 0)
     }
 
@@ -139,6 +140,17 @@ impl Settings {
             (self.public_key, self.pkcs11, self.passphrase_file) =
                 (next.public_key, next.pkcs11, next.passphrase_file);
         }
+    }
+
+    /// Forgets the rotations since a former key, which a restore of the ledger has undone.
+    pub(crate) fn return_to(&mut self, entry: KeyEntry) {
+        let Some(position) = self.former_keys.iter().position(|it| *it == entry.public_key) else {
+            return;
+        };
+        self.former_keys.truncate(position);
+        self.new_keys.clear();
+        (self.public_key, self.pkcs11, self.passphrase_file) =
+            (entry.public_key, entry.pkcs11, entry.passphrase_file);
     }
 
     /// Returns the limits that apply to a client: its own, or else those of [`ANY_CLIENT`].
@@ -201,6 +213,14 @@ impl Directory {
     #[must_use]
     pub fn exists(&self) -> bool {
         self.settings_path().exists()
+    }
+
+    /// Returns whether a process serves from this directory.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if its lock cannot be tried.
+    pub fn is_served(&self) -> Result<bool, AuthError> {
+        Ok(lock_audit(&self.audit())?.is_none())
     }
 
     /// Creates the directory, without a key file, credentials or limits.

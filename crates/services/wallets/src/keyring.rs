@@ -148,6 +148,17 @@ impl Keyring {
         Ok(())
     }
 
+    /// Makes a former key the only one again. The manager's user must have it on the ledger, as
+    /// after a restore. That user is rotated first, so then no customer has a later key.
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if the key is unusable. The settings are then unchanged.
+    pub fn return_to(&self, entry: KeyEntry) -> Result<(), KeyringError> {
+        open_key(&self.directory, &self.snapshot()?.settings, &entry, self.passphrase.as_ref())?;
+        self.directory.update(|settings| settings.return_to(entry))?;
+        Ok(())
+    }
+
     /// Returns the current settings and keys.
     pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, AuthError> {
         let mut loaded = self.loaded.lock();

@@ -70,18 +70,18 @@ fn tokens(client: &Client, book: &AddressBook) -> Warnings {
     let tokens = client.tokens()?;
     // The ledger's own token is not meant for customers' money.
     let currencies = || tokens.iter().filter(|it| it.symbol != "VSM").take(CHECKED_MAX);
-    let has_sole_officer = |token: &&TokenView| {
-        token.authorities.iter().any(|it| POWERFUL_ROLES.contains(&it.role) && it.threshold == 1)
-    };
     let charges_treasury = |token: &&TokenView| {
         book.treasury.is_some() && token.policy.fee.is_some_and(|fee| fee.treasury.is_none())
     };
-    let sole = currencies().filter(has_sole_officer).map(|TokenView { symbol, .. }| {
+    let sole = currencies().filter_map(|TokenView { symbol, authorities, .. }| {
+        let sole = authorities.iter().filter(|it| it.threshold == 1).map(|it| it.role);
+        let roles = Vec::from_iter(sole.filter(|it| POWERFUL_ROLES.contains(it)).map(Role::name));
         let message = format!(
-            "One officer alone can issue, reverse or govern {symbol}. Require two: kanjo token role \
-             set {symbol} --help"
+            "One officer alone is the {} of {symbol}. Require two: kanjo token role set {symbol} \
+             ROLE=USER,USER:2",
+            roles.join(", ")
         );
-        Problem::new("sole_officer", message)
+        (!roles.is_empty()).then(|| Problem::new("sole_officer", message))
     });
     let charging = currencies().filter(charges_treasury).map(|TokenView { symbol, .. }| {
         let message = format!(

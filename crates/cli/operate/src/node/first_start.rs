@@ -8,7 +8,7 @@ use kanjo_auth::AuthDir;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::credentials::Files;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
 use std::path::Path;
 
@@ -26,10 +26,24 @@ pub(super) struct FirstStartArgs {
 }
 
 impl FirstStartArgs {
-    /// Creates the ledger in `data`, if that is asked for.
-    pub(super) fn create(&self, ctx: &Context, data: &Path, backup: &ContinuousArgs) -> CliResult {
+    /// Creates the ledger in `data`, if that is asked for. `lacks_tls` says whether the node or its
+    /// manager is to serve other machines, and no certificate is configured.
+    pub(super) fn create(
+        &self,
+        ctx: &Context,
+        data: &Path,
+        backup: &ContinuousArgs,
+        lacks_tls: bool,
+    ) -> CliResult {
         let Some(name) = &self.init else { return Ok(()) };
         pki::check_hosts(&self.hosts)?;
+        if data.join("genesis.json").exists() {
+            let message = format!("{} already contains a ledger", data.display());
+            return Err(CliError::new("already_exists", message).hint("repeat this without --init"));
+        } else if lacks_tls && self.hosts.is_empty() {
+            return Err(CliError::usage("an address that other machines can reach needs TLS")
+                .hint("add --init-host NAME, with the name by which clients reach this machine"));
+        }
         let plan = default_plan(ctx, data, name)?;
         if let Some(restore_key) = backup.generate_missing_keys()? {
             let file = restore_key.display();

@@ -198,7 +198,10 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     args.crypto.select()?;
     let is_member = kanjo_node::member::is_member(data);
     args.check_wallets(is_member)?;
-    args.first_start.create(ctx, data, &args.backup)?;
+    let is_public = |address: SocketAddr| !address.ip().is_loopback();
+    let lacks_tls = args.wallets.wallets.is_some_and(is_public)
+        || (is_public(args.listen.listen) && args.listen.access.config().tls.is_none());
+    args.first_start.create(ctx, data, &args.backup, lacks_tls)?;
     if is_member {
         return clustered::run(ctx, data, args);
     }

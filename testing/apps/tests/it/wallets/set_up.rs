@@ -3,8 +3,11 @@
 use super::processes::refusal;
 use super::{App, each, funding, kanjo, start, with};
 use kanjo_apps::output;
-use kanjo_harness::{RunningProcess, program, wait};
+use kanjo_harness::{RunningProcess, program};
 use serde_json::{Value, json};
+use std::io::Write as _;
+use std::net::TcpStream;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
@@ -98,15 +101,56 @@ fn one_machine_serves_customers_from_one_command_and_its_backup_brings_them_back
     app.post("top-ups", "", dollars("100.00")).ok();
     assert_eq!(each(&app.get("webhooks").ok()["webhooks"], "name"), json!(["default"]));
     let height = operate("status")["height"].take();
+    operate("key new second");
+    let secret = dir.join("secret");
+    std::fs::write(&secret, "a long passphrase").unwrap();
+    std::fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).unwrap();
+    let rotate = "wallets-manager rotate-key --data bank/wallets --new-key";
+    operate(&format!("{rotate} second --new-passphrase-file secret"));
+    std::fs::remove_file(secret).unwrap();
     node.terminate();
-    assert!(refusal(&mut first_start()).contains("already_exists"));
+    assert!(refusal(&mut first_start()).contains("without --init"));
 
     std::fs::remove_dir_all(dir.join("bank")).unwrap();
-    output(&mut command(dir, "restore --from backup --key keys/restore.key --data bank"));
-    output(&mut command(dir, &format!("restore confirm --data bank --original-height {height}")));
-    let (_node, app) = serve(dir, command(dir, "node --config kanjo.toml"));
-    wait("the manager serves", || app.get("customers/alice").status == 200);
+    // The restore goes back to before the rotation, but brings the manager's newest files.
+    let restore =
+        format!("restore --from backup --key keys/restore.key --data bank --height {height}");
+    output(&mut command(dir, &restore));
+    output(&mut command(dir, "restore confirm --data bank --accept-data-loss"));
+    let (node, app) = serve(dir, command(dir, "node --config kanjo.toml --backup-to later"));
+    let old_key = "bank/wallets/signing-key.json --new-passphrase-file bank/wallets/passphrase";
+    let api = node.process.api().unwrap();
+    let access = format!("--node {api} --api-key-file bank/auth/operator.key");
+    output(&mut command(dir, &format!("{rotate} {old_key} {access}")));
     app.post("withdrawals", "", dollars("100.00")).ok();
     let treasury = app.get("customers/treasury/balances").ok();
     assert_eq!(each(&treasury["balances"], "booked"), json!(["200.00"]));
+}
+
+#[test]
+fn a_start_resumes_after_a_kill_during_the_set_up_or_a_request() {
+    let temporary = tempfile::tempdir().unwrap();
+    let (dir, port) = (temporary.path(), kanjo_testing::free_port());
+    let dev = format!("dev --data bank --no-sql --listen 127.0.0.1:0 --wallets 127.0.0.1:{port}");
+    let (node, app) = serve(dir, command(dir, &dev));
+    app.post("customers", "", json!({ "external_id": "alice" })).ok();
+    // The manager outlives its node while it waits for the rest of this request.
+    let mut request = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    let head = format!(
+        "POST /v1/payments HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}",
+        app.key
+    );
+    write!(request, "{head}\r\ncontent-length: 99\r\n\r\n{{").unwrap();
+    app.get("customers/alice").ok();
+    node.kill();
+    let (node, _) = serve(dir, command(dir, &dev));
+    node.terminate();
+
+    // The settings are the last file that a set-up writes before it registers the manager.
+    for name in ["wallets-manager.json", "audit", "api.key"] {
+        std::fs::rename(dir.join("bank/wallets").join(name), dir.join(name)).unwrap();
+    }
+    std::fs::remove_dir_all(dir.join("bank/wallets/auth")).unwrap();
+    let (_node, app) = serve(dir, command(dir, &dev));
+    app.get("customers/alice").ok();
 }
