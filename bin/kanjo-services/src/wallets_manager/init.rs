@@ -103,9 +103,9 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         let message = format!("{} belongs to another ledger", directory.path().display());
         return Err(CliError::new("wrong_chain", message).hint("choose another --data"));
     }
-    let public = directory.settings()?.first_key();
+    let settings = directory.settings()?;
+    let (public, user) = (settings.first_key(), settings.user(chain));
     let access = Access::Single(public);
-    let user = UserId::derive(chain, &access, 0);
     let treasury = WalletId::derive(chain, user, 0);
     let key_file = directory.path().join("api.key");
     let own = Files::open(&[directory.path().to_owned()], &[])?;
