@@ -170,19 +170,18 @@ impl Manager {
         }
     }
 
-    /// Returns the transaction that has paid the request, or last captured the hold, of a failed
-    /// operation.
+    /// Returns the transaction that has paid the request, or ended the hold with a capture, of a
+    /// failed operation.
     fn first_payment(&self, operation: &Operation, result: ResultCode) -> Option<TransactionId> {
-        let payment = match (result, operation) {
+        match (result, operation) {
             (ResultCode::PaymentRequestPaid, Operation::PayRequest(it)) => {
-                self.client.payment_request(it.request).ok()?.payment?.id
+                Some(self.client.payment_request(it.request).ok()?.payment?.id.transaction)
             }
             (ResultCode::AlreadySettled, Operation::Post { pending, .. }) => {
-                self.client.hold(*pending).ok()?.payments.pop()?
+                self.final_capture(*pending).ok()?
             }
-            _ => return None,
-        };
-        Some(payment.transaction)
+            _ => None,
+        }
     }
 
     /// Completes the problem of a transaction that was recorded as failed.

@@ -292,8 +292,10 @@ impl Manager {
             let Some(view) = unless_pruned(problem::optional(self.client.hold(id)))? else {
                 return Ok(true);
             };
-            // Nor does a second capture of a hold.
-            if source.result == ResultCode::AlreadySettled && !view.payments.is_empty() {
+            // A repeat of the capture that ended the hold declines nothing, so it has no event.
+            if source.result == ResultCode::AlreadySettled
+                && unless_pruned(self.final_capture(id))?.is_some()
+            {
                 return Ok(false);
             }
             event.hold = self.hold_details(view.as_of(at, source.hold.as_deref()))?;

@@ -198,13 +198,26 @@ impl Manager {
         Ok(is_own.then_some(OwnHold { from, to, agent }))
     }
 
+    fn hold_record(&self, id: PendingId) -> Result<Option<Box<PendingRecord>>> {
+        let record = self.prover.record(Table::PendingPayments, RowKey::item(id.0));
+        let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else { return Ok(None) };
+        Ok(Some(it))
+    }
+
+    /// Returns the transaction of the capture that ended a hold. A further capture repeats that
+    /// one. A hold whose rest was released or has expired has none, even if a part was captured.
+    pub(super) fn final_capture(&self, id: PendingId) -> Result<Option<TransactionId>> {
+        if !self.hold_record(id)?.is_some_and(|it| matches!(it.status, PendingStatus::Posted(_))) {
+            return Ok(None);
+        }
+        let view = problem::optional(self.client.hold(id))?;
+        Ok(view.and_then(|it| Some(it.payments.last()?.transaction)))
+    }
+
     /// Returns one of the manager's holds with its proven record.
     fn hold(&self, id: PendingId) -> Result<(OwnHold, Box<PendingRecord>)> {
         let unknown = || problem::unknown("hold", "id");
-        let record = self.prover.record(Table::PendingPayments, RowKey::item(id.0));
-        let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else {
-            return Err(unknown());
-        };
+        let it = self.hold_record(id)?.ok_or_else(unknown)?;
         Ok((self.own_hold(it.from, it.to, it.agent, it.is_linked())?.ok_or_else(unknown)?, it))
     }
 

@@ -227,6 +227,20 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
 }
 
 #[test]
+fn a_capture_after_the_rest_of_a_hold_was_released_is_declined_and_is_no_duplicate() {
+    let (_dev, app) = start();
+    let hold = app.post("holds", "", yen("7")).id();
+    let capture = format!("holds/{hold}/capture");
+    app.post(&capture, "", json!({ "amount": "3", "keep_rest": true })).ok();
+    app.post(&format!("holds/{hold}/release"), "", json!({})).ok();
+    let late = app.post(&capture, "", json!({ "amount": "4" }));
+    late.is(422, "already_settled");
+    assert_eq!(late.json()["duplicate_of"], Value::Null);
+    let events = app.get("events?limit=100").ok()["events"].take();
+    assert_eq!(each(&events, "type").as_array().unwrap().last().unwrap(), "hold.capture_declined");
+}
+
+#[test]
 fn a_chargeback_that_leaves_a_claim_shows_what_is_owed() {
     let (dev, app) = start();
     kanjo(
