@@ -36,9 +36,20 @@ def validate(place, checker, value):
     defects.extend(f"{place}: {error.instance_path}: {error.message[:300]}" for error in checker.iter_errors(value))
 
 
+def check_unit(place, name, schema):
+    """Reports a member or parameter whose name does not say whether it holds smallest units."""
+    forms = [schema, schema.get("additionalProperties"), *schema.get("oneOf", []), *schema.get("allOf", [])]
+    references = {form.get("$ref", "").split("/")[-1] for form in forms if isinstance(form, dict)}
+    # `posted` is the name of a status, which holds the amount of the last capture.
+    if bool(references & {"Amount", "SignedAmount"}) != name.endswith("_minor") and name != "posted":
+        defects.append(f"{place} {name}: an amount in smallest units, and nothing else, must end in _minor")
+
+
 def check_schema(place, schema):
     """Reports the parts of a schema that permit any value or any object, and its wrong examples."""
     resolve(schema)
+    for name, member in schema.get("properties", {}).items():
+        check_unit(place, name, member)
     is_any = not schema.keys() & {"$ref", "type", "oneOf", "anyOf", "allOf"}
     is_object = schema.get("type") in ("object", ["object", "null"])
     if is_any or is_object and not schema.keys() & {"properties", "additionalProperties"}:
@@ -73,6 +84,7 @@ def check_operations():
             ids.add(operation["operationId"])
             for parameter in map(resolve, operation.get("parameters", [])):
                 check_schema(f"{place} {parameter['name']}", parameter["schema"])
+                check_unit(place, parameter["name"], parameter["schema"])
                 if not parameter.get("description"):
                     defects.append(f"{place} {parameter['name']}: no description")
             check_message(f"{place} request", operation.get("requestBody", {}))

@@ -32,7 +32,7 @@ RULES = [
     # The namespace has a default only for a credential with one user.
     ("find_payments|find_movements|find_holds", "namespace"),
     # Some statuses are only those of holds or of payments, and amounts have 128 bits.
-    ("find_payments|find_movements|find_holds", "status|min_amount|max_amount"),
+    ("find_payments|find_movements|find_holds", "status|(min|max)_amount(_minor)?"),
     # A generated transaction is not signed, and breaks one of the rules in spec/codes.md.
     ("submit_transaction", ".*"),
     # A dry run takes only some operations, under the same rules, and its author must exist.
@@ -40,7 +40,7 @@ RULES = [
     # A published name must open a commitment on the ledger.
     ("publish_payee_name", "name"),
     # An amount is above zero and has at most the decimal places of its token.
-    (".*", "amount"),
+    (".*", "amount(_minor)?"),
     # The limits of texts are in bytes, and they have no control characters.
     (".*", "external_id|category|metadata|reference"),
     # A split has an amount or `all`, and parts of one kind each that fit it.
@@ -52,6 +52,8 @@ RULES = [
     ("create_batch", "items.*"),
     # A freeze ends in the future, and the manager must hold the role.
     ("create_freeze|lift_freeze|create_chargeback", "until_ms|id"),
+    # A repayment needs a debt and a balance.
+    ("repay", "token"),
     # An event id has numbers of 64 and 32 bits.
     ("replay_parked_events", "event"),
     # The bounds of a period depend on its unit, and some fields need a period or exclude one.

@@ -82,7 +82,7 @@ pub fn demo(ctx: &Context) -> CliResult {
 }
 
 fn payment_json(one: &Obligation) -> Value {
-    json!({ "from": number(one.payer), "to": number(one.payee), "amount": one.amount })
+    json!({ "from": number(one.payer), "to": number(one.payee), "amount_minor": one.amount })
 }
 
 fn print_positions(payments: &[Obligation], nets: &[(Party, i128)]) {

@@ -141,7 +141,12 @@ fn close(ctx: &Context, args: &CloseArgs) -> CliResult {
     let sent = send_cosigned(ctx, &session, &signers, vec![close], &args.netting.sign)?;
     let money = format!("{} {}", amount.to_decimal(decimals), arrangement.currency);
     let done = format!("paid {money} to {bank} and closed its account");
-    report(ctx, &json!({ "netting": netting, "amount": amount, "transaction": sent }), &sent, &done)
+    report(
+        ctx,
+        &json!({ "netting": netting, "amount_minor": amount, "transaction": sent }),
+        &sent,
+        &done,
+    )
 }
 
 /// Prints what was `done`, unless the transaction was only drafted.

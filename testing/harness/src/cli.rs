@@ -185,5 +185,5 @@ fn done(mut command: Command) -> (bool, Value) {
 pub fn balance(wallet: &Value) -> String {
     let balances = find(wallet, "balances").unwrap_or_else(|| panic!("{wallet}"));
     let balance = balances.as_array().and_then(|all| all.first()).expect("one balance");
-    balance["balance"].as_str().expect("a string").to_owned()
+    balance["balance_minor"].as_str().expect("a string").to_owned()
 }

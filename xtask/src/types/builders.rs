@@ -7,9 +7,9 @@
 //! - The names, defaults and conversions of all SDKs are decided here. A generator only spells them
 //!   in its language.
 //! - An amount is in display units only if it is clear which token of the operation it is in.
-//!   Otherwise the name of its parameter ends in `_units`.
+//!   Otherwise its parameter keeps the name of the field, which ends in `_minor`.
 
-use super::model::{Definition, Field, Type, Variant, find, render};
+use super::model::{Definition, Field, MINOR_SUFFIX, Type, Variant, find, render};
 use super::operations::Aspects;
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
@@ -62,11 +62,11 @@ fn parameter(builder: &str, field: &Field, has_token: bool) -> Parameter {
     let mut it = Parameter::of(field);
     match (field.name.as_str(), type_name(&field.shape)) {
         (_, "TokenId") => it.form = Form::Token,
-        (_, "Amount") if has_token => it.form = Form::Amount,
-        (_, "Amount") => {
-            it.name += "_units";
-            it.doc += " It is in smallest units.";
+        (name, "Amount") if has_token => {
+            it.name = name.trim_end_matches(MINOR_SUFFIX).to_owned();
+            it.form = Form::Amount;
         }
+        (_, "Amount") => it.doc += " It is in smallest units.",
         (_, "Date") => it.form = Form::Day,
         (_, "bytes") => it.form = Form::Bytes,
         ("pending", "PendingId") => it.name = "hold".to_owned(),

@@ -7,6 +7,7 @@
 //! - The file holds every type that the roots below use, directly or not.
 //! - An unknown serde or Borsh attribute, or a codec that is not derived, is an error. The file
 //!   therefore never describes a type differently from how Rust encodes it.
+//! - The name of a field ends in `_minor` exactly if it holds an amount in smallest units.
 
 mod attributes;
 mod builders;
@@ -134,7 +135,9 @@ mod tests {
     fn a_new_operation_gets_a_builder_unless_only_the_ledger_creates_it() {
         let code = r#"struct Amount(u128);
             #[derive(Serialize)] #[serde(tag = "type", rename_all = "snake_case")]
-            enum Operation { Tip { token: u32, amount: Amount }, Burn { amount: Amount }, Sweep {} }
+            enum Operation {
+                Tip { token: u32, amount_minor: Amount }, Burn { amount_minor: Amount }, Sweep {}
+            }
             operations! {
                 Self::Tip { .. } | Self::Burn { .. } => { checks: [], can_be_labelled: true, }
                 Self::Sweep {} => { checks: [SYSTEM_ONLY], can_be_labelled: false, }
@@ -146,7 +149,8 @@ mod tests {
         let builders: serde_json::Value = serde_json::from_str(&builders).unwrap();
         assert_eq!(builders["tip"]["can_be_labelled"], true);
         assert_eq!(builders["tip"]["parameters"][1]["form"], "amount");
-        assert_eq!(builders["burn"]["parameters"][0]["name"], "amount_units");
+        assert_eq!(builders["tip"]["parameters"][1]["name"], "amount");
+        assert_eq!(builders["burn"]["parameters"][0]["name"], "amount_minor");
         assert_eq!(builders.get("sweep"), None);
     }
 
@@ -164,6 +168,8 @@ mod tests {
             ("#[derive(Serialize)] struct Root { #[borsh(skip)] a: u8 }", "skip"),
             (r#"#[derive(Serialize)] struct Root { #[serde(with = "x")] a: u8 }"#, "codec `x`"),
             ("#[derive(Serialize)] struct Root { a: f64 }", "f64"),
+            ("struct Amount(u128); #[derive(Serialize)] struct Root { a: Amount }", "_minor"),
+            ("#[derive(Serialize)] struct Root { a_minor: u8 }", "_minor"),
             ("#[derive(BorshSerialize)] struct Root { a: u8 }", "does not derive"),
             ("#[derive(BorshDeserialize, Serialize)] struct Root { a: u8 }", "does not derive"),
         ] {

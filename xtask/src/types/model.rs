@@ -18,6 +18,20 @@ pub enum Type {
     Named(String),
 }
 
+/// The end of the name of every field that holds an amount in smallest units.
+pub const MINOR_SUFFIX: &str = "_minor";
+
+impl Type {
+    /// Returns whether values of this type are amounts, or collections of them.
+    pub fn is_amount(&self) -> bool {
+        match self {
+            Self::Named(name) => matches!(name.as_str(), "Amount" | "SignedAmount"),
+            Self::Option(inner) | Self::List(inner) | Self::Map(inner) => inner.is_amount(),
+            Self::Bytes(_) | Self::Tuple(_) => false,
+        }
+    }
+}
+
 /// A named type. Its kind determines which members are present.
 #[derive(Clone, Default, Serialize)]
 pub struct Definition {

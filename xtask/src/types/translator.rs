@@ -1,7 +1,7 @@
 //! Translates Rust declarations into definitions, as the serde and Borsh derives read them.
 
 use super::attributes::{Attributes, doc, last_name};
-use super::model::{Content, Definition, Field, Type, Variant};
+use super::model::{Content, Definition, Field, MINOR_SUFFIX, Type, Variant};
 use super::source::{Declaration, Entry, Source};
 use anyhow::{Context, Result, bail, ensure};
 use heck::ToSnakeCase;
@@ -325,7 +325,11 @@ impl Scope<'_> {
         };
         let omit = attributes.get("skip_serializing_if").is_some();
         ensure!(!omit || default.is_some(), "an omitted field needs a default");
-        let name = attributes.get("rename").unwrap_or(name).into();
+        let name: String = attributes.get("rename").unwrap_or(name).into();
+        ensure!(
+            shape.is_amount() == name.ends_with(MINOR_SUFFIX),
+            "the JSON name of an amount, and of nothing else, must end in `{MINOR_SUFFIX}`"
+        );
         Ok(Field { name, shape, default, omit, doc: attributes.doc.clone() })
     }
 

@@ -135,7 +135,7 @@ pub(super) fn cover(ctx: &Context, args: &CoverArgs) -> CliResult {
     let sent = send_cosigned(ctx, &session, &[owner], vec![operation.into()], &args.sign)?;
     let done = format!("Covered {} {} of the shortfall.", args.amount, token.symbol);
     let next = format!("See what is still missing: kanjo bridge check {}", bridge.name);
-    print_sent(ctx, json!({ "token": token.id, "amount": amount }), &sent, &done, &next)
+    print_sent(ctx, json!({ "token": token.id, "amount_minor": amount }), &sent, &done, &next)
 }
 
 /// Options of `kanjo bridge claim`.

@@ -283,11 +283,14 @@ pub(super) fn list_token(ctx: &Context, args: &ListTokenArgs) -> CliResult {
             .map_err(bridge_error)?,
     };
     let contract = bridged.guest.or(foreign.wrapped(&token.symbol).map_err(bridge_error)?);
-    ctx.output(&json!({ "contract": contract, "daily": daily, "transaction": transaction }), || {
-        say!("Listed {}, with {} a day.", bold(&token.symbol), daily.to_decimal(decimals));
-        contract.iter().for_each(|contract| say!("  contract     {contract}"));
-        say!("  transaction  {transaction}");
-    })
+    ctx.output(
+        &json!({ "contract": contract, "daily_minor": daily, "transaction": transaction }),
+        || {
+            say!("Listed {}, with {} a day.", bold(&token.symbol), daily.to_decimal(decimals));
+            contract.iter().for_each(|contract| say!("  contract     {contract}"));
+            say!("  transaction  {transaction}");
+        },
+    )
 }
 
 /// Options of `kanjo bridge rotate`.

@@ -79,7 +79,13 @@ pub(super) fn send(ctx: &Context, args: &SendArgs) -> CliResult {
     let done = format!("{} {} are on their way to {to}.", args.money.amount, token.symbol);
     let next =
         format!("See whether they arrive or are refunded: kanjo bridge show {}", bridge.name);
-    print_sent(ctx, json!({ "token": token.id, "to": to, "amount": amount }), &sent, &done, &next)
+    print_sent(
+        ctx,
+        json!({ "token": token.id, "to": to, "amount_minor": amount }),
+        &sent,
+        &done,
+        &next,
+    )
 }
 
 /// Options of `kanjo bridge deposit`.
@@ -121,7 +127,7 @@ pub(super) fn deposit(ctx: &Context, args: &DepositArgs) -> CliResult {
     let transaction = foreign
         .deposit(&holder, contract, is_erc223, to, amount, deadline_s)
         .map_err(bridge_error)?;
-    ctx.output(&json!({ "to": to, "amount": amount, "transaction": transaction }), || {
+    ctx.output(&json!({ "to": to, "amount_minor": amount, "transaction": transaction }), || {
         let amount = &args.money.amount;
         let to = session.wallet_label(to);
         say!("{}", bold(&format!("{amount} {} are on their way to {to}.", token.symbol)));

@@ -142,7 +142,7 @@ fn report(
         json!({
             "line": line,
             "to": one.to,
-            "amount": one.amount.to_string(),
+            "amount_minor": one.amount.to_string(),
             "reference": one.reference,
             "date": one.date,
             "held": one.held_until(&today).is_some(),
@@ -206,7 +206,7 @@ pub(super) fn list(ctx: &Context, args: &ListArgs) -> CliResult {
         json!({
             "from": one.from,
             "to": one.to,
-            "amount": one.amount.to_string(),
+            "amount_minor": one.amount.to_string(),
             "reference": one.reference,
             "signed": one.signed,
             "settled": one.settled_in.is_some(),

@@ -499,7 +499,7 @@ fn pay(ctx: &Context, args: &MoneyArgs, request: fn(u64, bool) -> Request) -> Cl
     let all = load_arrangement(&args.at.data)?;
     let amount = parse_units(&args.amount, &all)?;
     call_terminal(&args.at.data, &all, &request(amount, args.now))?;
-    ctx.output(&json!({ "amount": amount.to_string() }), || {
+    ctx.output(&json!({ "amount_minor": amount.to_string() }), || {
         say!("{} {} {}, final on the ledger", green("✓"), args.amount, all.currency);
     })
 }
@@ -621,17 +621,17 @@ fn status(ctx: &Context, dir: &Path) -> CliResult {
             "ring": ring,
             "currency": all.currency,
             "decimals": all.decimals,
-            "position": position.to_string(),
+            "position_minor": position.to_string(),
             "fatal_error": fatal_error,
-            "short_by": ledger.as_ref().map(|ledger| shortfall(ledger, position).to_string()),
+            "short_by_minor": ledger.as_ref().map(|ledger| shortfall(ledger, position).to_string()),
             "ledger": ledger,
             "counterparties": counterparties.iter().map(|one| json!({
                 "bank": one.bank,
                 "connected": one.connected,
-                "owes_us": one.receivable.to_string(),
-                "we_owe": one.payable.to_string(),
-                "not_signed_yet": one.unaccepted.to_string(),
-                "held": one.held.to_string(),
+                "owes_us_minor": one.receivable.to_string(),
+                "we_owe_minor": one.payable.to_string(),
+                "not_signed_yet_minor": one.unaccepted.to_string(),
+                "held_minor": one.held.to_string(),
                 "error": one.error,
                 "reconciled": one.reconciled,
                 "dropped": one.dropped,

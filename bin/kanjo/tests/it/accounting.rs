@@ -101,7 +101,7 @@ fn a_payment_is_refunded_in_parts_and_the_emptied_wallet_is_closed() {
     let fixture = Fixture::with(&["alice"]);
     let paid = fixture.json(&format!("{PAY} --external-id order-1"));
     let refund = |rest: &str| format!("refund {} {rest}", id(&paid["sent"], "id"));
-    assert_eq!(fixture.json(&refund("2"))["refunded"], "2000000");
+    assert_eq!(fixture.json(&refund("2"))["refunded_minor"], "2000000");
     fixture.refused(&refund("3.000001"), "refund_exceeds_payment");
     fixture.refused("wallet close alice", "wallet_not_empty");
     assert!(fixture.run_ok(&refund("3")).contains("5.000000 VSM of 5.000000 VSM"));
@@ -207,7 +207,7 @@ fn a_refund_without_an_amount_returns_the_rest_once() {
     for replayed in [false, true] {
         let rest = fixture.json(&format!("refund {paid} --idempotency-key rest"));
         assert_eq!(
-            (&rest["amount"], &rest["sent"]["replayed"]),
+            (&rest["amount_minor"], &rest["sent"]["replayed"]),
             (&json!("4500"), &json!(replayed))
         );
     }

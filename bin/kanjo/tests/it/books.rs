@@ -58,7 +58,7 @@ pub fn wallet(fixture: &Fixture, name: &str) -> Value {
 /// Returns the status and the amount of each wallet in the output of `kanjo interest`.
 fn statuses(report: &Value) -> Vec<String> {
     let wallets = report["wallets"].as_array().unwrap().iter();
-    wallets.map(|it| format!("{} {}", id(it, "status"), id(it, "amount"))).collect()
+    wallets.map(|it| format!("{} {}", id(it, "status"), id(it, "amount_minor"))).collect()
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn interest_is_paid_once_on_daily_balances_and_goes_on_past_a_wallet_that_must_n
     assert_prints(&fixture, "statement bob --token EUR", &["(value 2024-02-29) interest"]);
     // 6,013.66 at 36% for ten days of 1/360.
     let recent = "interest show alice --token EUR --rate 36% --days 10 --day-count ACT/360";
-    assert_eq!(fixture.json(&format!("{recent} --forgo-unpaid-days"))["total"], "6013");
+    assert_eq!(fixture.json(&format!("{recent} --forgo-unpaid-days"))["total_minor"], "6013");
     fixture.refused("pay alice bob 1 --token EUR --value-date 2024-02-29", "interest_accrued");
     fixture.refused(&pay("--month 9000-01"), "period_not_over");
     fixture.usage("interest pay alice alice --token EUR --from operator --rate 2% --days 1");
@@ -167,7 +167,7 @@ fn two_issuers_lend_redeem_and_charge_interest_without_the_debtor() {
     fixture.refused("pay operator ben 1 --token EUR", "insufficient_funds");
     let limit = fixture.json("terms set alice --token EUR --credit 10100");
     assert_eq!(approve(limit, &["ann", "ben"]), ["proposed", "done"]);
-    assert_eq!(fixture.json("token show EUR")["credit"], "2010000");
+    assert_eq!(fixture.json("token show EUR")["credit_minor"], "2010000");
     fixture.refused("token issue EUR ann 9901 --as ann --as ben", "supply_cap");
     fixture.run_ok("token issue EUR ben 100 --as ann --as ben");
     fixture.run_ok("pay alice ann 10000 --token EUR --value-date 2024-04-01");
@@ -201,7 +201,7 @@ fn officers_sign_an_import_and_an_interest_run_offline() {
     let import = "import --token EUR --as operator --customers c.csv --balances b.csv \
         --control-count 150 --control-sum 547500 --draft";
     fixture.run_ok(&format!("{import} first"));
-    assert_eq!(fixture.json("token show EUR")["supply"], "0");
+    assert_eq!(fixture.json("token show EUR")["supply_minor"], "0");
     sign_and_submit("first");
     assert_eq!(fixture.json(&format!("{import} second"))["ok"], true);
 
@@ -209,7 +209,7 @@ fn officers_sign_an_import_and_an_interest_run_offline() {
     fixture.run_ok(&format!("interest pay {terms} --from operator --draft run"));
     assert_eq!(std::fs::read_dir(fixture.dir().join("run")).unwrap().count(), 2);
     sign_and_submit("run");
-    assert_eq!(fixture.json("token show EUR")["credit"], "46500");
+    assert_eq!(fixture.json("token show EUR")["credit_minor"], "46500");
 
     // The second file repeats the last day of the first.
     write("e1.csv", "date,account,amount\n2024-02-01,C-1,5\n2024-02-10,C-1,5\n");
@@ -262,13 +262,13 @@ fn the_auditor_finds_a_wrong_close_and_a_wrong_interest_payment() {
     let overpaid = json!([{
         "type": "pay_interest", "token": 3, "wallet": wallet(&fixture, "alice"), "side": "credit",
         "counterparty": wallet(&fixture, "operator"), "terms": due["terms"].take(),
-        "amount": "311", "height": fixture.json("status")["height"],
+        "amount_minor": "311", "height": fixture.json("status")["height"],
     }]);
     submit(&fixture, "operator", overpaid);
     submit(&fixture, "operator", wrong_close(&fixture, "2024-03-31"));
     let found = failing(&fixture, VERIFY)["discrepancies"].take();
     assert_eq!(
-        [&found[0]["computed"], &found[1]["through"]],
+        [&found[0]["computed_minor"], &found[1]["through"]],
         [&json!("310"), &json!("2024-03-31")]
     );
     failing(&fixture, "trial-balance --token EUR --date 2024-03-31");
@@ -291,11 +291,11 @@ fn the_proven_statement_of_a_closed_month_closes_like_its_trial_balance() {
     let january = |options: &str| {
         let range = "--from 2024-01-01 --to 2024-01-31";
         let it = fixture.json(&format!("statement ann --token EUR {range} {options}"));
-        json!([it["by"], it["opening_balance"], it["closing_balance"], it["is_final"]])
+        json!([it["by"], it["opening_booked_minor"], it["closing_booked_minor"], it["is_final"]])
     };
     assert_eq!(january(""), json!(["value_date", "100000", "115000", false]));
     let closed = fixture.json("books close --token EUR --through 2024-01-31");
-    assert_eq!(closed["trial_balance"]["total_credit"], "115000");
+    assert_eq!(closed["trial_balance"]["total_credit_minor"], "115000");
     assert_eq!(january("--time-zone Asia/Tokyo"), json!(["value_date", "100000", "115000", true]));
     for options in ["--by booking-date", "--time-zone UTC"] {
         assert_eq!(january(options), json!(["booking_date", "0", "0", true]));
@@ -332,7 +332,7 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
     fixture.refused(pay, "no_interbank_agreement");
     for (bank, token, other) in [("north", 3, 4), ("south", 4, 3)] {
         let terms = json!({
-            "enabled": true, "limit": "1000", "settlement_token": 2, "mode": "netting",
+            "enabled": true, "limit_minor": "1000", "settlement_token": 2, "mode": "netting",
             "wallet": wallet(&fixture, bank),
         });
         let agree = json!([{ "type": "set_interbank_terms", "token": token, "other": other, "terms": terms }]);
@@ -356,7 +356,7 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
 
     let transfer = json!({
         "type": "transfer", "token": 3, "from": wallet(&fixture, "alice"),
-        "to": wallet(&fixture, "bob"), "amount": "30", "reference": "",
+        "to": wallet(&fixture, "bob"), "amount_minor": "30", "reference": "",
     });
     let mut across = transfer.clone();
     across["type"] = json!("interbank_transfer");

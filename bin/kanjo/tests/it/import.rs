@@ -138,14 +138,17 @@ fn a_killed_import_resumes_without_duplicates_unless_its_files_have_changed() {
     write(&fixture, [&*customers, &balances, &entries.replace("C1", "C2")].map(str::as_bytes));
     fixture.refused(&import, "import_changed");
     write(&fixture, [&*customers, &balances, entries].map(str::as_bytes));
-    let ledger = json!({ "accounts": 1_700, "entries": 1_701, "sum": "502000" });
+    let ledger = json!({ "accounts": 1_700, "entries": 1_701, "sum_minor": "502000" });
     for (options, written) in [("", 1), ("--name again --api-key-file ledger/auth/admin.key", 4)] {
         let report = fixture.json(&format!("{import} {options}"));
         assert_eq!((&report["ledger"], &report["written_earlier"]), (&ledger, &json!(written)));
     }
     let trial = fixture.json("trial-balance --token EUR --date 2024-01-01");
-    assert_eq!([&trial["categories"][0]["balance"], &trial["total_credit"]], ["3400", "504900"]);
-    assert_eq!(fixture.json("token show EUR")["supply"], "502000");
+    assert_eq!(
+        [&trial["categories"][0]["balance_minor"], &trial["total_credit_minor"]],
+        ["3400", "504900"]
+    );
+    assert_eq!(fixture.json("token show EUR")["supply_minor"], "502000");
 }
 
 #[test]
@@ -179,5 +182,5 @@ fn a_further_import_cannot_precede_a_category_or_an_opening_balance() {
     fixture.run_ok(&import("--entries e.csv --name more --control-count 2 --control-sum -29"));
     let trial = fixture.json("trial-balance --token EUR --date 2024-02-05");
     let assets = &trial["categories"][0];
-    assert_eq!([&assets["category"], &assets["balance"]], ["assets", "3000"]);
+    assert_eq!([&assets["category"], &assets["balance_minor"]], ["assets", "3000"]);
 }

@@ -173,7 +173,7 @@ fn an_offline_signer_sees_proven_amounts_and_every_operation() {
 
     let mut long = draft.clone();
     let mut operations = vec![draft["body"]["operations"][0].clone(); 30];
-    operations[29]["amount"] = "5000000".into();
+    operations[29]["amount_minor"] = "5000000".into();
     long["body"]["operations"] = operations.into();
     write(&long);
     assert!(fixture.run_ok("tx review payment.json").contains("pay 50,000.00 GBP from alice"));
@@ -197,7 +197,7 @@ fn a_statement_is_never_shown_with_an_entry_or_a_period_that_a_proxy_changed() {
         through(&mut fixture, &[lie], |fixture| fixture.refused(command, "invalid_proof"));
     }
     through(&mut fixture, &[], |fixture| {
-        assert_eq!(fixture.json(command)["closing_balance"], "1250")
+        assert_eq!(fixture.json(command)["closing_booked_minor"], "1250")
     });
 }
 
@@ -215,7 +215,7 @@ fn the_pages_of_a_long_statement_join_up_into_one_proof() {
     assert_eq!(statement["entries"].as_array().unwrap().len(), 1_801);
     let mut entries = statement["entries"].as_array().unwrap().iter();
     assert!(entries.all(|it| it["label_unavailable"] == false), "labels come from every page");
-    assert_eq!(statement["closing_balance"], fixture.balance("alice", "VSM"));
+    assert_eq!(statement["closing_booked_minor"], fixture.balance("alice", "VSM"));
     fixture.run_ok("genesis --out genesis.json");
     let checked = fixture
         .json("proof check alice.proof --genesis genesis.json --expect statement:alice/VSM/..");

@@ -116,7 +116,7 @@ impl Fixture {
 
     /// Returns a wallet's balance of a token, in smallest units.
     pub fn balance(&self, wallet: &str, symbol: &str) -> String {
-        self.balance_field(wallet, symbol, "balance")
+        self.balance_field(wallet, symbol, "balance_minor")
     }
 
     fn balance_field(&self, wallet: &str, symbol: &str, field: &str) -> String {
@@ -196,8 +196,8 @@ fn a_policy_is_set_at_creation_and_never_gets_harsher() {
     assert!(created.contains("0.10 EUR and 1.00%, paid to operator"), "{created}");
     assert!(created.contains("issuer 2 of 2"), "{created}");
     let token = fixture.json("token show EUR");
-    assert_eq!(token["policy"]["supply_cap"], "100000");
-    assert_eq!(token["charter"]["classes"][0]["max_day"], "15000");
+    assert_eq!(token["policy"]["supply_cap_minor"], "100000");
+    assert_eq!(token["charter"]["classes"][0]["max_day_minor"], "15000");
     assert!(fixture.run_ok("token list").contains("freezable, fee, limits"));
 
     // Maker-checker: the second issuer's approval executes the action.
@@ -268,7 +268,7 @@ fn funds_are_reserved_posted_and_released() {
     fixture.run_ok("token issue JPY alice 1000");
     let one = fixture.json("hold create alice hotel 200 --token JPY --expires-in 2d");
     assert_eq!(fixture.balance("alice", "JPY"), "800");
-    assert_eq!(fixture.balance_field("alice", "JPY", "reserved"), "200");
+    assert_eq!(fixture.balance_field("alice", "JPY", "reserved_minor"), "200");
     let one = id(&one, "pending");
     assert!(fixture.run_ok("wallet show alice").contains("200 JPY on hold"));
     fixture.refused(&format!("hold capture {one} --as agent"), "not_agent");
@@ -295,7 +295,7 @@ fn funds_are_reserved_posted_and_released() {
     assert_eq!(fixture.balance("agent", "JPY"), "5");
     let listed = fixture.json("hold list alice");
     assert_eq!(listed["holds"].as_array().map(Vec::len), Some(3));
-    assert_eq!(fixture.json("hold list --agent agent")["holds"][0]["captured"], "5");
+    assert_eq!(fixture.json("hold list --agent agent")["holds"][0]["captured_minor"], "5");
 
     let short = fixture.json("hold create alice hotel 10 --token JPY --expires-in 1s");
     let line = format!("hold show {}", id(&short, "pending"));
@@ -415,7 +415,7 @@ fn freezes_and_reversals_need_a_policy_a_role_and_a_reason() {
     assert!(review.contains(&payment) && review.contains("cleo paid 50."), "{review}");
     let reversed = fixture.json(&format!("reverse {payment} --token EUR --reason COURT_ORDER"));
     assert_eq!(reversed["status"], "done");
-    assert_eq!(reversed["claims"][0]["amount"], "2800");
+    assert_eq!(reversed["claims"][0]["amount_minor"], "2800");
     assert_eq!(fixture.balance("bob", "EUR"), "0");
     fixture.refused(
         &format!("reverse {payment} --token EUR --reason COURT_ORDER"),
@@ -516,7 +516,7 @@ fn terms_interest_and_scheduled_payments_work() {
     fixture.run_ok("terms set bob --token EUR --approve");
     fixture.refused("pay alice bob 200 --token EUR", "payment_limit");
     let terms = fixture.json("terms set alice --token EUR --class 1 --credit 50");
-    assert_eq!((&terms["approved"], &terms["credit"]), (&true.into(), &"5000".into()));
+    assert_eq!((&terms["approved"], &terms["credit_minor"]), (&true.into(), &"5000".into()));
     fixture.run_ok("pay alice bob 540 --token EUR");
     assert!(fixture.run_ok("wallet show alice").contains("overdrawn by 40.00 EUR"));
     fixture.run_ok("terms set bob --token EUR --class 1 --floor 500");

@@ -37,7 +37,10 @@ fn a_hold_that_was_captured_in_parts_shows_what_is_left_and_what_was_paid() {
     fixture.refused(&change("decrease", "20 --as alice"), "not_agent");
     fixture.refused(&change("extend", "--expires-in 1d"), "invalid_time");
     fixture.usage(&change("capture", "--keep-rest"));
-    assert_eq!(fixture.json(&change("increase", "40 --as alice --as agent"))["remaining"], "14000");
+    assert_eq!(
+        fixture.json(&change("increase", "40 --as alice --as agent"))["remaining_minor"],
+        "14000"
+    );
     let before = fixture.json(&change("decrease", "20"));
     let extend = change("extend", "--expires-in 9d --idempotency-key later");
     let [extended, again] = [0, 1].map(|_| fixture.json(&extend)["expires_ms"].as_u64());
@@ -83,8 +86,8 @@ fn a_split_reports_each_part_with_its_fee_and_can_empty_a_wallet() {
         "split alice 200 --token EUR --to courier=2.5% --to operator=10 --to shop=remainder";
     let command = format!("{split} --external-id order-1 --idempotency-key k");
     let [paid, again] = [0, 1].map(|_| fixture.json(&command));
-    assert_eq!(column(&paid["parts"], "amount"), json!(["500", "1000", "18500"]));
-    assert_eq!(column(&paid["parts"], "fee"), json!(["5", "10", "185"]));
+    assert_eq!(column(&paid["parts"], "amount_minor"), json!(["500", "1000", "18500"]));
+    assert_eq!(column(&paid["parts"], "fee_minor"), json!(["5", "10", "185"]));
     assert_eq!(paid["parts"], again["parts"]);
     let found = fixture.json("payment list --external-id order-1");
     assert_eq!(found["payments"].as_array().unwrap().len(), 3);
@@ -100,7 +103,10 @@ fn a_split_reports_each_part_with_its_fee_and_can_empty_a_wallet() {
     fixture.refused("split alice 10 --token EUR --to shop=33% --to courier=2/3", "invalid_split");
     let all = fixture.json("split alice all --token EUR --to shop=1/3 --to courier=2/3");
     let units = |name| id(&all, name).parse::<u64>().unwrap();
-    assert_eq!((units("amount") + units("fee"), &*fixture.balance("alice", "EUR")), (29_900, "0"));
+    assert_eq!(
+        (units("amount_minor") + units("fee_minor"), &*fixture.balance("alice", "EUR")),
+        (29_900, "0")
+    );
     assert_proves(&fixture, &all, "", &["the total is not shown: pay ALL the EUR"]);
 }
 
@@ -169,7 +175,7 @@ fn a_request_is_paid_once_on_its_own_terms_by_a_payer_who_reads_only_its_own_wal
     let other_amount = format!("{} --amount 2 --token EUR", pay(&request));
     fixture.refused(&other_amount, "payment_request_mismatch");
     let paid = fixture.json(&format!("{} --max-fee 0.20 --external-id mine", pay(&request)));
-    assert_eq!([&paid["fee"], &paid["payee_name"]["name"]], ["20", "Shop Ltd"]);
+    assert_eq!([&paid["fee_minor"], &paid["payee_name"]["name"]], ["20", "Shop Ltd"]);
     fixture.refused(&pay(&request), "payment_request_paid");
     assert_proves(&fixture, &paid, "", &["paid 20.00 EUR from alice", "for request kjr1"]);
     fixture.run_ok(&format!("refund {}", id(&paid["sent"], "id")));

@@ -148,7 +148,7 @@ impl Pod {
         let wallet = self.call(node, "wallet show operator");
         let balances = kanjo_harness::find(&wallet, "balances").unwrap().as_array().unwrap();
         let jpy = balances.iter().find(|it| it.to_string().contains("JPY")).unwrap();
-        jpy["balance"].as_str().unwrap().to_owned()
+        jpy["balance_minor"].as_str().unwrap().to_owned()
     }
 }
 

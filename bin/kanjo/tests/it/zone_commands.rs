@@ -53,7 +53,7 @@ impl Shell {
         let view = self.ok(node, &format!("wallet show {wallet}"));
         let balances = kanjo_harness::find(&view, "balances").unwrap().as_array().unwrap();
         let found = balances.iter().find(|balance| balance["symbol"] == symbol);
-        found.map_or(0, |it| it["balance"].as_str().unwrap().parse().unwrap())
+        found.map_or(0, |it| it["balance_minor"].as_str().unwrap().parse().unwrap())
     }
 }
 
@@ -118,7 +118,7 @@ fn orders_of_one_batch_are_refunded_and_reversed_at_one_bank_and_across_two() {
     bank(&format!("zone reverse {across} --reason FRAUD"));
     bank(&format!("zone refund {outside}"));
     let views = [&same, &across, &outside].map(|id| {
-        let (view, fields) = (show(id), ["payee_symbol", "refunded", "reversed"]);
+        let (view, fields) = (show(id), ["payee_symbol", "refunded_minor", "reversed_minor"]);
         assert_eq!(view["business"]["payee_symbol"], view["financial"]["payee_symbol"]);
         fields.map(|field| view["financial"][field].clone())
     });
@@ -188,7 +188,7 @@ fn a_payment_is_delivered_returned_with_the_banks_reason_or_reported_as_unknown(
             .map(|(who, what)| shell.balance("retail", who, what))
     };
     let paid = shell.ok("retail", &format!("{buy} --idempotency-key first"));
-    assert_eq!((&paid["status"], &paid["fee"]), (&json!("delivered"), &json!("10")));
+    assert_eq!((&paid["status"], &paid["fee_minor"]), (&json!("delivered"), &json!("10")));
     assert_eq!(
         shell.ok("retail", &format!("{buy} --idempotency-key first"))["order"],
         paid["order"]
@@ -223,7 +223,7 @@ fn a_payment_is_delivered_returned_with_the_banks_reason_or_reported_as_unknown(
         "settled"
     );
     let checked = shell.ok("financial", "proof check paid.proof --genesis financial/genesis.json");
-    assert_eq!([&checked["order"]["id"], &checked["order"]["amount"]], [id, "3000"]);
+    assert_eq!([&checked["order"]["id"], &checked["order"]["amount_minor"]], [id, "3000"]);
 
     // A repeat is recognised although its default maximum fee has changed.
     shell.ok("financial", "token policy set JPY --fee-flat 8 --fee-to bank");
@@ -377,7 +377,7 @@ fn two_governors_register_a_zone_and_it_is_then_set_up_by_hand() {
     shell.ok("bank", "zone recall ann market 200 --token JPY --wait 90s");
     let shown = shell.ok("market", "zone show bank");
     assert_eq!(
-        (&shown["zone"]["tokens"][0]["role"], &shown["bindings"][0]["balance"]),
+        (&shown["zone"]["tokens"][0]["role"], &shown["bindings"][0]["balance_minor"]),
         (&json!("mirror"), &json!("500"))
     );
 }

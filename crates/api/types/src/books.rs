@@ -122,9 +122,11 @@ pub struct TrialBalance {
     pub is_from_close: bool,
     /// The sum of the debit balances.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "total_debit_minor")]
     pub total_debit: Amount,
     /// The sum of the credit balances, which equals `total_debit`.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "total_credit_minor")]
     pub total_credit: Amount,
 }
 
@@ -145,9 +147,11 @@ pub struct TrialBalanceLine {
     /// The sum of the debit balances: assets, expenses and overdrafts, or the supply for
     /// `issuance`.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "debit_minor")]
     pub debit: Amount,
     /// The sum of the credit balances: the money that the accounts hold.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
 }
 
@@ -162,12 +166,15 @@ pub struct CategoryTotal {
     pub normal_side: Side,
     /// The sum of the debit balances.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "debit_minor")]
     pub debit: Amount,
     /// The sum of the credit balances.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
     /// Their difference, which is positive on the normal side.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "balance_minor")]
     pub balance: SignedAmount,
 }
 
@@ -290,6 +297,7 @@ pub struct Accrual {
     pub wallet: WalletId,
     /// The interest for the whole period, which can be zero.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The last day for which interest on this side was already paid. If that is in the period or
     /// after it, the ledger refuses to pay it.

@@ -48,9 +48,11 @@ pub struct DryRunMovement {
     pub payee_token: Option<TokenId>,
     /// The amount, without the fee. That of a release includes the fee that returns with it.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
 }
 
@@ -65,15 +67,19 @@ pub struct DryRunBalance {
     pub token: TokenId,
     /// The balance, excluding held funds.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "balance_minor")]
     pub balance: Amount,
     /// The amount on hold.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "reserved_minor")]
     pub reserved: Amount,
     /// The amount by which the wallet is overdrawn.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "overdraft_minor")]
     pub overdraft: Amount,
     /// The sum of the open claims that the wallet owes.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "claims_minor")]
     pub claims: Amount,
     /// Hash of the wallet's present state, as the condition `state_is` takes it; zero for none.
     #[schema(value_type = schema::Hash)]

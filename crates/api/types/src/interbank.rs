@@ -19,9 +19,11 @@ pub struct InterbankPosition {
     pub decimals: u8,
     /// Its supply: what the bank has issued against deposits, plus `net_position`.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "supply_minor")]
     pub supply: Amount,
     /// All that its customers have received from other banks, less all that they have sent.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "net_position_minor")]
     pub net_position: SignedAmount,
     /// The banks for which it has set terms, in order of their tokens.
     pub agreements: Vec<AgreementView>,
@@ -55,5 +57,6 @@ pub struct AgreementView {
     pub received: InterbankFlow,
     /// What the other bank owes this one, net; negative if this one is the debtor.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "unsettled_minor")]
     pub unsettled: SignedAmount,
 }

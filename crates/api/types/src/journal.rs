@@ -173,6 +173,7 @@ pub struct JournalEntry {
     pub direction: Side,
     /// The amount; never zero.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The rule that moved the money.
     #[schema(value_type = schema::PostingKind)]
@@ -212,13 +213,16 @@ pub struct JournalEntry {
     /// The wallet's booked balance after this entry, which includes its held funds; null without a
     /// wallet.
     #[schema(value_type = Option<schema::SignedAmount>)]
+    #[serde(rename = "booked_minor")]
     pub booked: Option<SignedAmount>,
     /// The wallet's balance less its overdraft after this entry, without its held funds; null
     /// without a wallet.
     #[schema(value_type = Option<schema::SignedAmount>)]
+    #[serde(rename = "balance_minor")]
     pub balance: Option<SignedAmount>,
     /// The wallet's held funds after this entry; null without a wallet.
     #[schema(value_type = Option<schema::Amount>)]
+    #[serde(rename = "reserved_minor")]
     pub reserved: Option<Amount>,
 }
 
@@ -341,21 +345,27 @@ pub struct PaymentView {
     pub value_date: Option<Date>,
     /// The amount, without the fee.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The fee that the payer paid on top, in its own token.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
     /// The sum of the refunds so far.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "refunded_minor")]
     pub refunded: Amount,
     /// What is left to refund after all refunds and reversals so far.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "refundable_minor")]
     pub refundable: Amount,
     /// The sum of the reversals and of the seizures that made it good, without what was reinstated.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "reversed_minor")]
     pub reversed: Amount,
     /// The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "unrecovered_minor")]
     pub unrecovered: Amount,
     /// The reference, or empty.
     #[schema(examples("invoice 17"))]

@@ -245,27 +245,29 @@ pub struct BalanceView {
     pub decimals: u8,
     /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "balance_minor")]
     pub balance: Amount,
     /// Amount on hold; not included in the balance.
     #[schema(value_type = schema::Amount)]
-    #[serde(default)]
+    #[serde(rename = "reserved_minor", default)]
     pub reserved: Amount,
     /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
     #[schema(value_type = schema::Amount)]
-    #[serde(default)]
+    #[serde(rename = "overdraft_minor", default)]
     pub overdraft: Amount,
     /// The booked balance, as on a statement: the balance and the amount on hold, less the
     /// overdraft.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "booked_minor")]
     pub booked: SignedAmount,
     /// Sum of the open claims that the wallet owes.
     #[schema(value_type = schema::Amount)]
-    #[serde(default)]
+    #[serde(rename = "claims_minor", default)]
     pub claims: Amount,
     /// Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the
     /// floor plus the remaining credit. Zero while the wallet owes claims.
     #[schema(value_type = schema::Amount)]
-    #[serde(default)]
+    #[serde(rename = "available_minor", default)]
     pub available: Amount,
     /// Direction of the payments that active freezes of the wallet, its owner or the token block.
     #[schema(value_type = Option<schema::Direction>)]
@@ -325,9 +327,11 @@ pub struct TermsView {
     pub class: u8,
     /// Credit limit: the maximum overdraft.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
     /// Minimum balance that must remain in the wallet.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "floor_minor")]
     pub floor: Amount,
 }
 
@@ -417,18 +421,21 @@ pub struct TokenView {
     pub issuer: UserId,
     /// Total ever issued, in the smallest unit.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "issued_minor")]
     pub issued: Amount,
     /// Total ever redeemed, in the smallest unit.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "redeemed_minor")]
     pub redeemed: Amount,
     /// Amount in circulation: issued − redeemed, which equals the sum of all balances and
     /// holds minus overdrafts.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "supply_minor")]
     pub supply: Amount,
     /// The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
     /// It counts towards the supply cap.
     #[schema(value_type = schema::Amount)]
-    #[serde(default)]
+    #[serde(rename = "credit_minor", default)]
     pub credit: Amount,
     /// The policy currently in force.
     #[schema(value_type = schema::Policy)]
@@ -507,6 +514,10 @@ pub struct TransactionView {
     pub result: ResultCode,
     /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
+    /// If it failed with `external_id_taken`: the transaction, user or wallet that has the external
+    /// id. Only a client that may read the author gets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicate_of: Option<String>,
     /// The signed transaction.
     #[schema(value_type = schema::SignedTransaction)]
     pub transaction: SignedTransaction,

@@ -2,7 +2,7 @@
 //!
 //! # Invariants
 //! - Only booked entries change the balance and the totals. A hold changes what is available.
-//! - `opening_balance + total_credits − total_debits = closing_balance` on every page.
+//! - `opening_booked + total_credits − total_debits = closing_booked` on every page.
 //! - Each page opens with the balances with which the one before it closed.
 //! - By value date, the closing balance is the wallet's part of the trial balance of the last date.
 
@@ -238,27 +238,35 @@ pub struct Statement {
     pub to_ms: u64,
     /// The booked balance at the start, which includes the held funds.
     #[schema(value_type = schema::SignedAmount)]
-    pub opening_balance: SignedAmount,
+    #[serde(rename = "opening_booked_minor")]
+    pub opening_booked: SignedAmount,
     /// The held funds at the start.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "opening_reserved_minor")]
     pub opening_reserved: Amount,
     /// The booked balance less the held funds at the start, without any credit line or floor.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "opening_available_minor")]
     pub opening_available: SignedAmount,
     /// The sum of the booked debits.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "total_debits_minor")]
     pub total_debits: Amount,
     /// The sum of the booked credits.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "total_credits_minor")]
     pub total_credits: Amount,
     /// The booked balance at the end, which includes the held funds.
     #[schema(value_type = schema::SignedAmount)]
-    pub closing_balance: SignedAmount,
+    #[serde(rename = "closing_booked_minor")]
+    pub closing_booked: SignedAmount,
     /// The held funds at the end.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "closing_reserved_minor")]
     pub closing_reserved: Amount,
     /// The booked balance less the held funds at the end, without any credit line or floor.
     #[schema(value_type = schema::SignedAmount)]
+    #[serde(rename = "closing_available_minor")]
     pub closing_available: SignedAmount,
     /// The booked entries, oldest first. Their running balance is `booked`.
     pub entries: Vec<JournalEntry>,
@@ -279,7 +287,7 @@ const CSV_COLUMNS: [&str; 19] = [
     "account",
     "debit",
     "credit",
-    "balance",
+    "booked",
     "reserved",
     "token",
     "counterparty",
@@ -309,12 +317,12 @@ impl Statement {
             by: period.by,
             from_ms: period.from_ms,
             to_ms: period.to_ms,
-            opening_balance: booked_balance(opening),
+            opening_booked: booked_balance(opening),
             opening_reserved: opening.reserved,
             opening_available: opening.balance,
             total_debits: Amount::ZERO,
             total_credits: Amount::ZERO,
-            closing_balance: booked_balance(opening),
+            closing_booked: booked_balance(opening),
             closing_reserved: opening.reserved,
             closing_available: opening.balance,
             entries: Vec::new(),
@@ -350,9 +358,9 @@ impl Statement {
     fn restate(&self, entry: &mut JournalEntry) -> Option<()> {
         let amount = SignedAmount::from(entry.amount);
         let booked = match entry.direction {
-            _ if !entry.is_booked => self.closing_balance,
-            Side::Debit => self.closing_balance.checked_sub(amount)?,
-            Side::Credit => self.closing_balance.checked_add(amount)?,
+            _ if !entry.is_booked => self.closing_booked,
+            Side::Debit => self.closing_booked.checked_sub(amount)?,
+            Side::Credit => self.closing_booked.checked_add(amount)?,
         };
         // Holds are never back-dated, so those after the period do not count.
         entry.reserved = entry.reserved.filter(|_| entry.time_ms < self.to_ms);
@@ -388,7 +396,7 @@ impl Statement {
         } else if entry.direction == Side::Debit {
             return Ok(());
         }
-        self.closing_balance = entry.booked.unwrap_or(self.closing_balance);
+        self.closing_booked = entry.booked.unwrap_or(self.closing_booked);
         self.closing_reserved = entry.reserved.unwrap_or(self.closing_reserved);
         self.closing_available = entry.balance.unwrap_or(self.closing_available);
         if entry.is_booked { &mut self.entries } else { &mut self.hold_entries }.push(entry);
@@ -420,17 +428,16 @@ impl Statement {
     }
 
     /// Returns CSV with decimal amounts and local times in `zone`. The booked entries are
-    /// between a row of the kind `opening` and one of the kind `closing`, and `balance` is the
-    /// booked balance. If another page follows, the last row has the kind `carried_forward` and the
-    /// next cursor as its `item`.
+    /// between a row of the kind `opening` and one of the kind `closing`. If another page
+    /// follows, the last row has the kind `carried_forward` and the next cursor as its `item`.
     #[must_use]
     pub fn to_csv(&self, zone: &TimeZone) -> Vec<u8> {
         let summary = |date: Option<&str>, kind: &str, item: &str, amounts: &[String; 3]| {
-            let [balance, reserved, available] = amounts.each_ref().map(String::as_str);
+            let [booked, reserved, available] = amounts.each_ref().map(String::as_str);
             let cell = |column| match column {
                 "value_date" => date.unwrap_or_default(),
                 "kind" => kind,
-                "balance" => balance,
+                "booked" => booked,
                 "reserved" => reserved,
                 "available" => available,
                 "token" => self.symbol.as_str(),
@@ -440,8 +447,8 @@ impl Statement {
             CSV_COLUMNS.map(cell).map(str::to_owned)
         };
         let [opening, closing] = [
-            [self.opening_balance, self.opening_reserved.into(), self.opening_available],
-            [self.closing_balance, self.closing_reserved.into(), self.closing_available],
+            [self.opening_booked, self.opening_reserved.into(), self.opening_available],
+            [self.closing_booked, self.closing_reserved.into(), self.closing_available],
         ]
         .map(|amounts| amounts.map(|amount| amount.to_decimal(self.decimals)));
         let first = summary(self.from.as_deref(), "opening", "", &opening);

@@ -44,6 +44,7 @@ pub struct Holder {
     pub wallet: WalletId,
     /// Its balance and its held funds, in the token's smallest unit.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
 }
 

@@ -156,12 +156,15 @@ pub struct BindingView {
     pub decimals: u8,
     /// Balance in the token's smallest unit.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "balance_minor")]
     pub balance: Amount,
     /// In a business zone: the amount held for accepted orders; not included in the balance.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "reserved_minor")]
     pub reserved: Amount,
     /// In a business zone: what was recalled but could not be taken from the balance.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "shortfall_minor")]
     pub shortfall: Amount,
     /// False if the owner has unbound it. Orders then neither pay from it nor to it.
     pub is_bound: bool,
@@ -256,12 +259,15 @@ pub struct Order {
     /// Amount in the token's smallest unit. The fee of a contract's order is deducted from it once
     /// that is known.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The greatest fee that the payer accepts.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "max_fee_minor")]
     pub max_fee: Amount,
     /// The fee that the financial zone charged, once it is known to have paid.
     #[schema(value_type = Option<schema::Amount>)]
+    #[serde(rename = "fee_minor")]
     pub fee: Option<Amount>,
     /// Payment reference.
     pub reference: String,
@@ -370,9 +376,11 @@ pub struct OrderView {
     pub payment: Option<PaymentId>,
     /// In the financial zone: the sum of that payment's refunds so far.
     #[schema(value_type = Option<schema::Amount>)]
+    #[serde(rename = "refunded_minor")]
     pub refunded: Option<Amount>,
     /// In the financial zone: the sum of that payment's reversals so far.
     #[schema(value_type = Option<schema::Amount>)]
+    #[serde(rename = "reversed_minor")]
     pub reversed: Option<Amount>,
     /// Id of the transaction.
     #[schema(value_type = schema::TransactionId)]

@@ -7,6 +7,9 @@ use std::str::FromStr;
 
 /// An amount in a token's smallest unit (0 … 2¹²⁸ − 1). The JSON form is a string of decimal
 /// digits, because JSON numbers lose precision above 2⁵³.
+///
+/// In JSON, the name of every member of this type ends in `_minor`, after the minor units of
+/// ISO 4217. Members without that suffix, as in the Wallets Manager, have decimals such as `12.50`.
 #[derive(
     Debug,
     Clone,

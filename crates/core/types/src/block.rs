@@ -22,8 +22,10 @@ pub struct SupplyChange {
     /// The token.
     pub token: TokenId,
     /// Total ever issued.
+    #[serde(rename = "issued_minor")]
     pub issued: Amount,
     /// Total ever redeemed.
+    #[serde(rename = "redeemed_minor")]
     pub redeemed: Amount,
 }
 
@@ -35,6 +37,7 @@ pub struct TokenAmount {
     /// The token.
     pub token: TokenId,
     /// The amount, in the token's smallest unit.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
 }
 

@@ -122,6 +122,7 @@ pub struct ReplacedCategory {
 )]
 pub struct OverdraftSpan {
     /// The highest overdraft, without the interest that was charged after it.
+    #[serde(rename = "peak_minor")]
     pub peak: Amount,
     /// The first day.
     pub first: Date,
@@ -129,6 +130,7 @@ pub struct OverdraftSpan {
     pub last: Option<Date>,
     /// At least the sum of the overdrafts on the days before `counted_until`, in smallest units
     /// times days, less the part on which interest has been charged.
+    #[serde(rename = "debt_days_minor")]
     pub debt_days: Amount,
     /// The first day that `debt_days` does not count.
     pub counted_until: Date,
@@ -288,8 +290,10 @@ pub struct ClosingLine {
     /// The wallets' category; empty for accounts that belong to no wallet.
     pub category: String,
     /// The sum of the debit balances.
+    #[serde(rename = "debit_minor")]
     pub debit: Amount,
     /// The sum of the credit balances.
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
 }
 
@@ -302,6 +306,7 @@ pub struct ImportedEntry {
     /// `credit` if money arrived in the wallet, `debit` if it left.
     pub side: Side,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Reference of at most 64 bytes. It is public and permanent.
     #[serde(default)]

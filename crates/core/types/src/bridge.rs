@@ -72,9 +72,10 @@ impl BridgeSigners {
 #[serde(deny_unknown_fields)]
 pub struct BridgeLimits {
     /// What may cross in each direction at once, and then per day. Zero pauses the token.
+    #[serde(rename = "daily_minor")]
     pub daily: Amount,
     /// The smallest outbound transfer. Each one costs a relayer gas.
-    #[serde(default)]
+    #[serde(rename = "minimum_minor", default)]
     pub minimum: Amount,
 }
 
@@ -145,6 +146,7 @@ pub enum BridgeOperation {
         /// The receiver on the foreign chain.
         to: Address,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The transfer is refunded unless it arrives within this many seconds: 1 … 604,800.
         timeout_s: u32,
@@ -194,6 +196,7 @@ pub enum BridgeOperation {
         /// Paying wallet.
         from: WalletId,
         /// The amount, which is at most the shortfall.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Pays the unclaimed refund of an outbound transfer to its sender. Anyone may submit this.
@@ -396,6 +399,7 @@ pub fn escrow_owner(chain: ChainId, chain_id: u64, contract: Address) -> UserId 
 )]
 pub struct BridgeUsage {
     /// The amount that counted against the limit at `at_ms`.
+    #[serde(rename = "used_minor")]
     pub used: Amount,
     /// Ledger time of the last transfer.
     pub at_ms: u64,
@@ -444,10 +448,13 @@ pub struct BridgeTokenRecord {
     pub inbound: BridgeUsage,
     /// The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed
     /// refunds.
+    #[serde(rename = "in_flight_minor")]
     pub in_flight: Amount,
     /// The sum of the unclaimed refunds.
+    #[serde(rename = "unclaimed_minor")]
     pub unclaimed: Amount,
     /// What forks have left without backing, and nobody has covered.
+    #[serde(rename = "shortfall_minor")]
     pub shortfall: Amount,
     /// The newest erased deposits, oldest first.
     pub erased: Vec<ErasedDeposit>,
@@ -493,6 +500,7 @@ pub struct BridgeTransferRecord {
     /// The receiver or sender on the foreign chain.
     pub address: Address,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
     pub timeout_s: u64,

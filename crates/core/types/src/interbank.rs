@@ -44,6 +44,7 @@ pub struct InterbankTerms {
     pub enabled: bool,
     /// The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement,
     /// it limits each payment. In a confidential netting, nothing is offset against it.
+    #[serde(rename = "limit_minor")]
     pub limit: Amount,
     /// The token in which the banks settle.
     pub settlement_token: TokenId,
@@ -95,8 +96,10 @@ pub(crate) fn check_other_token(
 )]
 pub struct InterbankFlow {
     /// Their sum.
+    #[serde(rename = "total_minor")]
     pub total: Amount,
     /// The part of the sum that the banks have settled.
+    #[serde(rename = "settled_minor")]
     pub settled: Amount,
 }
 

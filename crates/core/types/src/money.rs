@@ -69,6 +69,7 @@ pub enum Condition {
         /// The token.
         token: TokenId,
         /// The minimum balance.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// The wallet's balance, excluding held funds, is at most `amount`.
@@ -78,6 +79,7 @@ pub enum Condition {
         /// The token.
         token: TokenId,
         /// The maximum balance.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Before this transaction, the wallet's latest state had this hash (zero if it had no state).
@@ -131,8 +133,10 @@ pub enum Condition {
         /// The token.
         token: TokenId,
         /// The amount of the payment.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The maximum fee.
+        #[serde(rename = "max_fee_minor")]
         max_fee: Amount,
     },
     /// Before this transaction, the user's record had this version. It rises with every change of
@@ -178,6 +182,7 @@ pub struct Leg {
     /// Receiving wallet.
     pub to: WalletId,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference of at most 64 bytes. It is public and permanent.
     #[serde(default)]
@@ -441,7 +446,7 @@ pub struct PaymentPart {
     pub payment: PaymentId,
     /// The amount. If absent, the ledger determines it when the action executes, so that a party
     /// cannot void a proposal by refunding a cent.
-    #[serde(default)]
+    #[serde(rename = "amount_minor", default)]
     pub amount: Option<Amount>,
 }
 
@@ -475,6 +480,7 @@ pub enum AdminAction {
         /// The receiving wallet.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Burns money. Requires the issuer role, and the approval of the wallet's owner.
@@ -484,6 +490,7 @@ pub enum AdminAction {
         /// The paying wallet.
         from: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Freezes a wallet, a user or the token, beside its other freezes. Requires the freezer role.
@@ -519,8 +526,10 @@ pub enum AdminAction {
         /// The wallet's class, below [`CLASSES_MAX`].
         class: u8,
         /// Credit limit: the maximum overdraft.
+        #[serde(rename = "credit_minor")]
         credit: Amount,
         /// Minimum balance that must remain in the wallet.
+        #[serde(rename = "floor_minor")]
         floor: Amount,
     },
     /// Returns payments to their payers. The operation must carry the inclusion proofs of their
@@ -585,6 +594,7 @@ pub enum AdminAction {
         /// The receiving wallet.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The payment or claim that it makes good, and against which it counts. The receiving
         /// wallet must be its payer or creditor.
@@ -646,6 +656,7 @@ pub enum AdminAction {
         /// The wallet that is credited.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The date for which it counts in the books. If absent, the day on which it is executed.
         #[serde(default)]

@@ -131,6 +131,7 @@ pub struct NettingRecord {
     /// Time limits of each round.
     pub timeouts: NettingTimeouts,
     /// Total funds of all members.
+    #[serde(rename = "held_minor")]
     pub held: Amount,
     /// Number of rounds opened so far.
     pub round: u64,
@@ -210,8 +211,10 @@ pub struct NettingLimit {
     /// Version and hash links.
     pub links: Links,
     /// The limit as set; `None` if it was lifted.
+    #[serde(rename = "max_amount_minor")]
     pub max_amount: Option<Amount>,
     /// The remaining allowance: the limit minus payments made since, plus payments received.
+    #[serde(rename = "remaining_minor")]
     pub remaining: Amount,
 }
 

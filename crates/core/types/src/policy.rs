@@ -93,6 +93,7 @@ pub enum ContractFeePolicy {
 #[serde(deny_unknown_fields)]
 pub struct Fee {
     /// Fixed part, in the token's smallest unit.
+    #[serde(rename = "flat_minor")]
     pub flat: Amount,
     /// Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
     pub basis_points: u16,
@@ -157,10 +158,13 @@ pub fn share_of(amount: Amount, numerator: u64, denominator: u64) -> Option<Amou
 #[serde(deny_unknown_fields, default)]
 pub struct ClassLimits {
     /// Maximum balance, including held funds.
+    #[serde(rename = "max_balance_minor")]
     pub max_balance: Option<Amount>,
     /// Maximum amount of one payment, excluding its fee.
+    #[serde(rename = "max_payment_minor")]
     pub max_payment: Option<Amount>,
     /// Maximum total of all payments in one UTC day, excluding fees.
+    #[serde(rename = "max_day_minor")]
     pub max_day: Option<Amount>,
 }
 
@@ -195,6 +199,7 @@ pub enum Amendments {
 #[serde(remote = "Self", deny_unknown_fields, default)]
 pub struct Policy {
     /// Maximum of the supply (issued − redeemed) and the [credit](TokenRules::credit) together.
+    #[serde(rename = "supply_cap_minor")]
     pub supply_cap: Option<Amount>,
     /// Whether the freezer may freeze wallets, users and the token.
     pub freezable: bool,
@@ -399,8 +404,10 @@ pub struct TokenRules {
     /// An announced policy change.
     pub scheduled_policy: Option<ScheduledPolicy>,
     /// The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
     /// The highest that `credit` has been.
+    #[serde(rename = "credit_peak_minor")]
     pub credit_peak: Amount,
 }
 

@@ -326,6 +326,7 @@ pub struct Posting {
     /// The account that is credited.
     pub to: Account,
     /// The amount; never zero.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The payment's reference, or empty.
     pub reference: String,

@@ -23,6 +23,7 @@ pub const PARTS_MAX: usize = 64;
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Portion {
     /// Exactly this amount.
+    #[serde(rename = "amount_minor")]
     Amount(Amount),
     /// A fraction of the total, such as 1/3, or 25/1000 for 2.5 %.
     Share {

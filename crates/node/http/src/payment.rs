@@ -287,6 +287,7 @@ async fn movements_of_operation(
     wait_final(api, own.iter().map(|it| it.row.height()).max().unwrap_or(0)).await?;
     read(api, caller, move |history| {
         let (mut drafts, mut transactions) = (Vec::new(), BTreeMap::new());
+        let paid = Vec::from_iter(own.iter().map(|it| Item::Payment(it.row.payment)));
         for PaymentDraft { view, transaction, row, .. } in own {
             let number = view.id.posting;
             let legs = [number, number + 1].into_iter();
@@ -302,12 +303,18 @@ async fn movements_of_operation(
             let versions = row_versions(history, newest)?.into_iter();
             transactions.extend(versions.map(|it| (it.transaction.at(), it.transaction)));
         }
-        let filter = Filter { external_id: Some(external_id), ..filter };
+        let inheriting = Filter { external_id: Some(external_id), ..filter.clone() };
         for transaction in transactions.values() {
             for (number, it) in transaction.movements() {
-                let is_return = matches!(it.kind, PostingKind::Refund | PostingKind::Reversal);
-                if is_return && history.may_read_posting(transaction, it) {
-                    drafts.extend(history.matching_draft(&filter, transaction, number, it)?);
+                // A refund names its payment, and may have an external id of its own. A reversal
+                // names only its action, which may have reversed other payments too.
+                let filter = match (it.kind, it.item) {
+                    (PostingKind::Refund, Some(item)) if paid.contains(&item) => &filter,
+                    (PostingKind::Reversal, _) => &inheriting,
+                    _ => continue,
+                };
+                if history.may_read_posting(transaction, it) {
+                    drafts.extend(history.matching_draft(filter, transaction, number, it)?);
                 }
             }
         }
@@ -510,9 +517,9 @@ pub(super) struct KindQuery {
 /// Lists all movements of money, with the filters and pages of `/v1/payments`: also issuances,
 /// redemptions, refunds, reversals and interest.
 ///
-/// An external id finds the movements of its operation, followed by the refunds and reversals that
-/// have inherited it. If the id was never assigned, a client with the scope `read-all` gets the
-/// attempts with that id that failed, as far as this node holds their blocks.
+/// An external id finds the movements of its operation, followed by their refunds and reversals.
+/// If the id was never assigned, a client with the scope `read-all` gets the attempts with that id
+/// that failed, as far as this node holds their blocks.
 #[utoipa::path(get, path = "/v1/movements", tag = "journal", operation_id = "find_movements",
     params(PaymentQuery,
         ("kind" = Option<schema::PostingKind>, Query, description = "The rule that moved the money; by default any but `fee`.")),

@@ -7,13 +7,15 @@ use super::lookup::{blocking, parse, wait_indexed};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::{BatchSubmitResponse, OUTCOMES_MAX, TransactionView, schema};
+use kanjo_api::submit::{describe_original, taken_external_id};
+use kanjo_api::{BatchSubmitResponse, OUTCOMES_MAX, SubmitOutcome, TransactionView, schema};
 use kanjo_http::ApiError;
+use kanjo_ledger::state::table::Row as _;
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::query::journal;
 use kanjo_node_engine::pipeline::submission::recorded;
 use kanjo_types::stored::{Block, Entry, Location, decode_signed};
-use kanjo_types::{Record, TransactionId};
+use kanjo_types::{Record, Table, TransactionBody, TransactionId};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -95,6 +97,19 @@ fn only<T>(items: impl IntoIterator<Item = T>, is_visible: &[bool]) -> Vec<T> {
     items.into_iter().zip(is_visible).filter_map(|(item, is)| is.then_some(item)).collect()
 }
 
+/// Returns the id of what already had the external id of a transaction that failed as a duplicate.
+fn original_of(api: &Api, entry: &Entry, body: &TransactionBody) -> Option<String> {
+    let Entry { ref record, result, failed_operation, .. } = *entry;
+    let (id, height, position) = (record.id, record.height, record.position);
+    let outcome =
+        SubmitOutcome::Recorded { id, height, position, result, failed_operation, replayed: false };
+    let key = taken_external_id(body, &outcome)?;
+    let ledger = api.reader.ledger.read();
+    let row = ledger.auxiliary(Table::ExternalIds).get(&key)?;
+    let Record::ExternalId(original) = &row.record else { return None };
+    (row.location() < Location { height, position }).then(|| describe_original(original).0)
+}
+
 fn view(
     api: &Api,
     caller: &Caller,
@@ -106,6 +121,8 @@ fn view(
     let (mut transaction, _) = decode_signed(&entry.raw).map_err(|_| unknown())?;
     let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
     let entries = journal::entries(&api.reader, caller.0.viewer(), entry, &transaction.body)?;
+    let may_read_author = caller.0.viewer().may_read_user(transaction.body.author);
+    let duplicate_of = original_of(api, entry, &transaction.body).filter(|_| may_read_author);
     let mut record = entry.record.clone();
     if !visible.has_all_operations() {
         let body = &mut transaction.body;
@@ -114,7 +131,7 @@ fn view(
         // against the transaction id.
         body.salt = 0;
         // The key is often the same order number as the external id of a withheld label.
-        if !caller.0.viewer().may_read_user(body.author) {
+        if !may_read_author {
             body.idempotency_key = None;
         }
     }
@@ -131,6 +148,7 @@ fn view(
         time_ms: block.header.time_ms,
         result: entry.result,
         failed_operation: entry.failed_operation,
+        duplicate_of,
         transaction,
         record: Record::Transaction(record.into()),
         rows: only(entry.rows.iter().map(|row| row.record.clone()), &visible.rows),

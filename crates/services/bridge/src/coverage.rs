@@ -48,8 +48,10 @@ pub struct TokenCoverage {
     /// Its contract there, if it has one yet.
     pub contract: Option<Address>,
     /// The escrow at its home.
+    #[serde(rename = "escrow_minor")]
     pub escrow: Amount,
     /// The circulating supply on the other side.
+    #[serde(rename = "circulating_minor")]
     pub circulating: Amount,
 }
 

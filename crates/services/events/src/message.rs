@@ -208,7 +208,7 @@ mod tests {
             "id": "1-0-0", "type": "schedule.bounced", "transaction_id": Hash::ZERO, "height": 1,
             "time_ms": 1, "author": user, "result": "insufficient_funds", "external_id": "rent",
             "namespace": user, "wallets": [from, to], "entries": [], "continued": false,
-            "schedule": { "token": 1, "from": from, "to": to, "amount": "5", "reference": "" },
+            "schedule": { "token": 1, "from": from, "to": to, "amount_minor": "5", "reference": "" },
         });
         let selection = Selection { per_wallet: true, ..Selection::default() };
         let read = |message: Message| {
@@ -232,7 +232,7 @@ mod tests {
             "id": "1-0-0", "type": "payment.succeeded", "transaction_id": Hash::ZERO, "height": 1,
             "time_ms": 1, "author": UserId([3; 16]), "result": "ok", "wallets": [from, to],
             "entries": [], "continued": false,
-            "payment": { "token": 2, "payer_token": 1, "from": from, "to": to, "amount": "5" },
+            "payment": { "token": 2, "payer_token": 1, "from": from, "to": to, "amount_minor": "5" },
         });
         let selected = |token: Option<u32>, per_wallet| {
             let selection =

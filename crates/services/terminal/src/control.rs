@@ -101,7 +101,7 @@ pub struct LedgerStatus {
     /// The bank's wallet.
     pub wallet: WalletId,
     /// The bank's balance in the netting, in smallest units.
-    #[serde(with = "kanjo_types::wide_integer")]
+    #[serde(rename = "balance_minor", with = "kanjo_types::wide_integer")]
     pub balance: i128,
     /// Number of rounds so far; `None` if the arrangement is not on the ledger yet.
     pub rounds: Option<u64>,

@@ -151,8 +151,9 @@ fn perform(driver: &mut Driver, mut step: Map<String, Value>, saved: &mut Value)
     let request = Value::Object(step);
     if let Some(error) = error {
         let (kind, code) = error.as_str().and_then(|text| text.split_once(' ')).expect("KIND CODE");
-        let expected = json!({ "error": { "kind": kind, "code": code } });
-        return assert_eq!(driver.try_call(&request), expected, "{request}");
+        let mut expected = expect.unwrap_or_else(|| json!({}));
+        (expected["kind"], expected["code"]) = (kind.into(), code.into());
+        return assert_eq!(driver.try_call(&request), json!({ "error": expected }), "{request}");
     }
     let mut result = driver.call(&request);
     if let Some(mut expected) = expect {
@@ -196,7 +197,7 @@ fn fail_over(driver: &mut Driver, step: &Map<String, Value>, harness: &Harness, 
     let survivor = &harness.apis[(leader + 1) % 3];
     let paid = || {
         let view = get(&format!("{survivor}/v1/wallets/{wallet}"))?;
-        Some(view["balances"][0]["balance"].as_str()?.parse::<u64>().ok()? / units)
+        Some(view["balances"][0]["balance_minor"].as_str()?.parse::<u64>().ok()? / units)
     };
     let after = height(harness);
     driver.call(&json!({ "call": "subscribe", "wallet": wallet, "after": after }));

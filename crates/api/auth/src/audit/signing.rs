@@ -15,6 +15,7 @@ pub struct TokenAmount {
     /// The token.
     pub token: TokenId,
     /// The amount, in the token's smallest units.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
 }
 

@@ -15,7 +15,7 @@ const PREFERRED: [(&str, &str); 5] = [
     ("", "transfer"),
 ];
 /// The nullable members that are shown although they have no example of their own.
-const SHOWN: [&str; 4] = ["label", "wallet", "balance", "payment_id"];
+const SHOWN: [&str; 4] = ["label", "wallet", "balance_minor", "payment_id"];
 
 /// Returns a value of `schema` at `path`, which is the body's type and the names of members, joined
 /// by dots. Every recursive type must have a first variant that is not.

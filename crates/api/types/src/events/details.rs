@@ -260,6 +260,7 @@ pub struct EventPayment {
     pub value_date: Option<Date>,
     /// The amount, without its fee.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference, or empty; null in `payment.refunded`.
     pub reference: Option<String>,
@@ -269,7 +270,7 @@ pub struct EventPayment {
     pub item: Option<String>,
     /// In the events of refunds and reversals: how much of it has been refunded and reversed
     /// so far.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "returned_minor", default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Amount>)]
     pub returned: Option<Amount>,
 }
@@ -303,6 +304,7 @@ pub struct EventMovement {
     pub value_date: Option<Date>,
     /// The amount.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference, or empty.
     pub reference: String,
@@ -328,12 +330,15 @@ pub struct EventHold {
     pub to: WalletId,
     /// The amount of the hold, including what was captured, and without its fee.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The part of `amount` that was captured.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "captured_minor")]
     pub captured: Amount,
     /// The part of `amount` that is still on hold.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "remaining_minor")]
     pub remaining: Amount,
     /// Payment reference, or empty.
     pub reference: String,
@@ -352,6 +357,7 @@ pub struct EventHoldChange {
     pub hold: PendingId,
     /// The amount to capture or add; null for all that is on hold.
     #[schema(value_type = Option<schema::Amount>)]
+    #[serde(rename = "amount_minor")]
     pub amount: Option<Amount>,
 }
 
@@ -369,6 +375,7 @@ pub struct EventPaymentRequest {
     pub to: WalletId,
     /// The amount.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference, or empty.
     pub reference: String,
@@ -393,6 +400,7 @@ pub struct EventSchedule {
     pub to: WalletId,
     /// The amount of each payment.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference, or empty.
     pub reference: String,

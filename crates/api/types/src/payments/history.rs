@@ -138,6 +138,13 @@ pub fn all_attempts(operations: &[Operation]) -> Postings {
     all
 }
 
+/// Returns whether a transaction failed only because its order has been paid before. That is no
+/// further attempt, so it is neither listed as failed nor reported as declined.
+#[must_use]
+pub fn is_duplicate(result: ResultCode) -> bool {
+    matches!(result, ResultCode::ExternalIdTaken | ResultCode::PaymentRequestPaid)
+}
+
 /// Returns whether the `owner` of a wallet signed a transaction. Anyone can name any wallet in one
 /// that fails.
 #[must_use]
@@ -163,8 +170,7 @@ impl StoredTransaction {
     /// Returns [`DecodeError`] if the entry is not from a valid block.
     pub fn new(entry: Entry) -> Result<Self, DecodeError> {
         let body = decode_signed(&entry.raw)?.0.body;
-        let (postings, failure) = if entry.result == ResultCode::ExternalIdTaken {
-            // A duplicate is no further attempt, and its order must not be listed as failed.
+        let (postings, failure) = if is_duplicate(entry.result) {
             (Postings::new(), Some(entry.result))
         } else if !entry.result.is_ok() {
             (all_attempts(&body.operations), Some(entry.result))

@@ -9,7 +9,7 @@ mod movements;
 mod returns;
 
 pub use history::{
-    History, RowVersion, StoredTransaction, all_attempts, is_signed_for, row_versions,
+    History, RowVersion, StoredTransaction, all_attempts, is_duplicate, is_signed_for, row_versions,
 };
 pub use labels::{
     PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
@@ -149,6 +149,7 @@ pub struct PaymentStep {
     pub kind: PaymentStepKind,
     /// The amount of this step, without fees.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The transaction that did it.
     #[schema(value_type = schema::TransactionId)]
@@ -196,24 +197,31 @@ pub struct HoldView {
     pub is_disputed: bool,
     /// Its amount after all increases and decreases, including what was captured.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The amount that is still on hold, without its fee; 0 once it has ended.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "remaining_minor")]
     pub remaining: Amount,
     /// How much seizures and reversals have taken of what was on hold.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "taken_minor")]
     pub taken: Amount,
     /// How much its last capture may exceed `remaining`.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "tolerance_minor")]
     pub tolerance: Amount,
     /// The amount that was captured.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "captured_minor")]
     pub captured: Amount,
     /// The part of `captured` that was refunded.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "refunded_minor")]
     pub refunded: Amount,
     /// The part of `captured` that was reversed.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "reversed_minor")]
     pub reversed: Amount,
     /// The time of its creation, in milliseconds since 1970-01-01 UTC.
     pub created_ms: u64,
@@ -265,6 +273,7 @@ pub struct PaymentRequestView {
     pub to: WalletId,
     /// The amount.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The reference, or empty.
     #[schema(examples("invoice 1042"))]
@@ -296,9 +305,11 @@ pub struct PaymentQuery {
     pub to_ms: Option<u64>,
     /// The least amount, in smallest units. It needs `token`.
     #[param(value_type = Option<schema::Amount>)]
+    #[serde(rename = "min_amount_minor")]
     pub min_amount: Option<Amount>,
     /// The greatest amount, in smallest units. It needs `token`.
     #[param(value_type = Option<schema::Amount>)]
+    #[serde(rename = "max_amount_minor")]
     pub max_amount: Option<Amount>,
     /// The external id.
     #[param(example = "order-1042")]

@@ -44,16 +44,24 @@ pub struct MovementView {
     pub payee_token: Option<TokenId>,
     /// The amount, without the fee.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The fee that the payer paid on top, in its own token.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
     /// The sum of its refunds so far.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "refunded_minor")]
     pub refunded: Amount,
     /// The sum of its reversals so far, without what was reinstated.
     #[schema(value_type = schema::Amount)]
+    #[serde(rename = "reversed_minor")]
     pub reversed: Amount,
+    /// The part of that sum which the payee did not have, and has not paid since.
+    #[schema(value_type = schema::Amount)]
+    #[serde(rename = "unrecovered_minor")]
+    pub unrecovered: Amount,
     /// The reference, or empty.
     #[schema(examples("invoice 17"))]
     pub reference: String,
@@ -94,6 +102,7 @@ impl From<PaymentView> for MovementView {
             fee: view.fee,
             refunded: view.refunded,
             reversed: view.reversed,
+            unrecovered: view.unrecovered,
             reference: view.reference,
             item: view.item,
             label: view.label,
@@ -154,13 +163,15 @@ impl HoldView {
 }
 
 impl MovementView {
-    /// Returns the movement as the transaction at this height and position left it.
+    /// Returns the movement as the transaction at this height and position left it. `unrecovered`
+    /// stays as it is now, but is at most what had been reversed by then.
     #[must_use]
     pub fn as_of(mut self, at: (u64, u32)) -> Self {
         let now =
             Returns { refunded: self.refunded, reversed: self.reversed, ..Returns::default() };
         let then = now.rewind(&mut self.timeline, at);
         let status = self.failure.map_or(then.status(self.kind, self.amount), |_| self.status);
-        Self { status, refunded: then.refunded, reversed: then.reversed, ..self }
+        let unrecovered = self.unrecovered.min(then.reversed);
+        Self { status, refunded: then.refunded, reversed: then.reversed, unrecovered, ..self }
     }
 }

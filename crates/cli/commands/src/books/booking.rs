@@ -49,7 +49,7 @@ pub fn book(ctx: &Context, args: &BookArgs) -> CliResult {
     let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("BOOKING"))?;
     if ctx.json {
         let extra = json!({
-            "token": token, "from": from, "to": to, "amount": amount, "value_date": value_date,
+            "token": token, "from": from, "to": to, "amount_minor": amount, "value_date": value_date,
         });
         return ctx.output(&outcome.json(extra), || {});
     }

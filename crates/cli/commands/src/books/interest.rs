@@ -332,7 +332,7 @@ impl<'a> Accruals<'a> {
         let total = Amount(counted().fold(0, |sum, it| it.amount.0.saturating_add(sum)));
         let unpaid = outcomes.iter().filter(|it| it.status.is_left_unpaid()).count();
         let json = json!({
-            "token": self.token.id, "side": self.side, "terms": self.terms, "total": total,
+            "token": self.token.id, "side": self.side, "terms": self.terms, "total_minor": total,
             "unpaid": unpaid, "wallets": outcomes, "value_date": run.map(|it| it.value_date),
             "sent": run.map(|it| &it.sent),
         });
@@ -464,6 +464,7 @@ impl Status {
 #[derive(Serialize)]
 struct Outcome {
     wallet: WalletId,
+    #[serde(rename = "amount_minor")]
     amount: Amount,
     /// A height at which the amount was right.
     #[serde(skip)]

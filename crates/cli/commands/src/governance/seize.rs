@@ -58,8 +58,7 @@ pub fn seize(ctx: &Context, args: &SeizeArgs) -> CliResult {
     let evidence = session.client.evidence_for(&action)?;
     let outcome = order(ctx, &session, action, evidence, &args.order, None)?;
     if ctx.json {
-        let extra =
-            json!({ "token": token.id, "from": from, "to": to, "amount": amount, "loss": loss });
+        let extra = json!({ "token": token.id, "from": from, "to": to, "amount_minor": amount, "loss": loss });
         return ctx.output(&outcome.json(extra), || {});
     }
     // The seizure is made, so a client that may not list the claims only misses the note.

@@ -26,6 +26,7 @@ pub(super) struct Totals {
     pub accounts: u64,
     pub entries: u64,
     /// The credits less the debits.
+    #[serde(rename = "sum_minor")]
     pub sum: SignedAmount,
 }
 

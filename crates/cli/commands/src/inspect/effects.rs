@@ -119,7 +119,7 @@ pub(super) fn movements(
         let (symbol, decimals) = labels.token(it.token).map(|it| (it.symbol, it.decimals)).unzip();
         json!({
             "operation": index, "kind": it.kind, "from": it.from.wallet(), "to": it.to.wallet(),
-            "token": it.token, "symbol": symbol, "decimals": decimals, "amount": it.amount,
+            "token": it.token, "symbol": symbol, "decimals": decimals, "amount_minor": it.amount,
             "reference": it.reference, "item": item_of(&it).map(|(_, id)| id),
         })
     };

@@ -311,7 +311,7 @@ fn fetch_reported(
         whole = Statement {
             total_debits: add(whole.total_debits, page.total_debits)?,
             total_credits: add(whole.total_credits, page.total_credits)?,
-            closing_balance: page.closing_balance,
+            closing_booked: page.closing_booked,
             closing_reserved: page.closing_reserved,
             closing_available: page.closing_available,
             is_final: page.is_final,
@@ -414,7 +414,7 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
         cells.chain(balances.map(signed))
     };
     let held = statement.opening_reserved.into();
-    let opening = [statement.opening_balance, held, statement.opening_available];
+    let opening = [statement.opening_booked, held, statement.opening_available];
     table.row(summary("opening", Default::default(), opening));
     for entry in &statement.entries {
         let on = |side| if entry.direction == side { amount(entry.amount) } else { String::new() };
@@ -437,7 +437,7 @@ fn print_statement(session: &Session, statement: &Statement, period: &Period) {
     }
     let totals = [statement.total_debits, statement.total_credits].map(amount);
     let held = statement.closing_reserved.into();
-    let closing = [statement.closing_balance, held, statement.closing_available];
+    let closing = [statement.closing_booked, held, statement.closing_available];
     table.row(summary("closing", totals, closing));
     table.print();
     for hold in statement.open_holds() {

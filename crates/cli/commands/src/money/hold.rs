@@ -326,7 +326,7 @@ fn change(
         captures.and_then(|it| it.payments.into_iter().find(|it| it.transaction == sent.id()));
     let json = json!({
         "pending": args.hold, "status": after.map(|it| it.status), "payment": payment,
-        "remaining": after.map(PendingRecord::remaining), "captured": after.map(|it| it.captured),
+        "remaining_minor": after.map(PendingRecord::remaining), "captured_minor": after.map(|it| it.captured),
         "expires_ms": after.map(|it| it.expires_ms), "sent": sent,
     });
     ctx.output(&json, || {
@@ -387,6 +387,7 @@ struct Shown<'a> {
     record: &'a PendingRecord,
     disputed: bool,
     /// What is on hold, without its fee.
+    #[serde(rename = "remaining_minor")]
     remaining: Amount,
     /// The status and timeline, which are not proven.
     reported: &'a HoldView,

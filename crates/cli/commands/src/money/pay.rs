@@ -186,8 +186,8 @@ pub fn pay_with(
     let is_top_up = token.policy.fee.is_some_and(|it| it.treasury == Some(from)) && other.is_none();
     let fee = fee(&token, from, amount).filter(|_| !is_top_up);
     let json = json!({
-        "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount": amount,
-        "fee": fee, "payee_token": payee_token, "value_date": args.date.value_date, "sent": sent,
+        "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount_minor": amount,
+        "fee_minor": fee, "payee_token": payee_token, "value_date": args.date.value_date, "sent": sent,
     });
     ctx.output(&json, || {
         let money = |amount: Amount| {

@@ -107,8 +107,8 @@ pub(crate) fn refund_payment(
     let is_new = matches!(sent, SendOutcome::Recorded { replayed: false, .. });
     let refunded = Amount(paid.refunded.0.saturating_add(if is_new { amount.0 } else { 0 }));
     let json = json!({
-        "payment": paid.id, "token": token, "from": from, "to": to, "amount": amount,
-        "refunded": refunded, "sent": sent,
+        "payment": paid.id, "token": token, "from": from, "to": to, "amount_minor": amount,
+        "refunded_minor": refunded, "sent": sent,
     });
     ctx.output(&json, || {
         if matches!(sent, SendOutcome::Recorded { .. }) {

@@ -146,7 +146,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         _ => expires_ms,
     };
     let json = json!({
-        "request": id, "token": token, "to": to, "amount": amount, "expires_ms": expires_ms,
+        "request": id, "token": token, "to": to, "amount_minor": amount, "expires_ms": expires_ms,
         "sent": sent,
     });
     ctx.output(&json, || {
@@ -189,7 +189,7 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let fee = fee(&view, from, amount);
     let json = json!({
         "request": request, "token": token, "symbol": view.symbol, "from": from, "to": to,
-        "payee_name": name, "amount": amount, "fee": fee,
+        "payee_name": name, "amount_minor": amount, "fee_minor": fee,
     });
     let fee =
         fee.map(|it| format!(", and a fee of {}", labels.money(token, it))).unwrap_or_default();

@@ -61,7 +61,9 @@ pub struct SplitArgs {
 struct PaidPart {
     payment: PaymentId,
     to: WalletId,
+    #[serde(rename = "amount_minor")]
     amount: Amount,
+    #[serde(rename = "fee_minor")]
     fee: Amount,
 }
 
@@ -92,7 +94,7 @@ pub fn split(ctx: &Context, args: &SplitArgs) -> CliResult {
     };
     let (amount, fee) = (sum(|it| it.amount).or(amount), sum(|it| it.fee));
     let json = json!({
-        "token": token, "symbol": view.symbol, "from": from, "amount": amount, "fee": fee,
+        "token": token, "symbol": view.symbol, "from": from, "amount_minor": amount, "fee_minor": fee,
         "parts": parts, "value_date": args.date.value_date, "sent": sent,
     });
     ctx.output(&json, || {

@@ -108,7 +108,7 @@ fn set(ctx: &Context, args: &SetArgs) -> CliResult {
     if ctx.json {
         let extra = json!({
             "wallet": wallet, "token": token.id, "approved": approved, "class": class,
-            "credit": credit, "floor": floor,
+            "credit_minor": credit, "floor_minor": floor,
         });
         return ctx.output(&outcome.json(extra), || {});
     }

@@ -241,7 +241,7 @@ fn change_supply(ctx: &Context, args: &SupplyArgs, issue: bool) -> CliResult {
     } else {
         format!("Redeemed {shown} from {label}.")
     };
-    let json = json!({ "token": token.id, "wallet": wallet, "amount": amount });
+    let json = json!({ "token": token.id, "wallet": wallet, "amount_minor": amount });
     let is_dated = args.date.value_date.is_some();
     if is_dated && args.order.reason.is_some() {
         return Err(CliError::usage("--reason makes this a proposal, which has no --value-date"));

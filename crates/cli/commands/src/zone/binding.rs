@@ -176,7 +176,7 @@ impl<'a> Target<'a> {
             format!("The zone wallet holds {}, and {zone} {state}.", self.money(binding.balance))
         });
         let json = json!({
-            "zone": zone, "client": self.client.id, "token": self.token.id, "amount": amount,
+            "zone": zone, "client": self.client.id, "token": self.token.id, "amount_minor": amount,
             "zone_status": self.zone_status().name(),
             "owner": self.owner, "zone_wallet": self.zones.zone_wallet(self.owner),
             "mirror_user": self.zones.mirror_user(self.owner),

@@ -202,7 +202,7 @@ impl Zones {
         let reported = error.as_ref().map(CliError::to_json).unwrap_or_default();
         print_json(&json!({
             "order": id, "status": latest.map(|order| order.status), "paid": progress.is_paid(),
-            "result": latest.and_then(|order| order.result), "fee": latest.and_then(|order| order.fee),
+            "result": latest.and_then(|order| order.result), "fee_minor": latest.and_then(|order| order.fee),
             "business": progress.business, "financial": progress.financial, "sent": sent,
             "error": reported.get("error"),
         }));

@@ -32,7 +32,9 @@ pub(super) enum Discrepancy {
         transaction: TransactionId,
         wallet: WalletId,
         period: InterestPeriod,
+        #[serde(rename = "paid_minor")]
         paid: Amount,
+        #[serde(rename = "computed_minor")]
         computed: Option<Amount>,
     },
 }

@@ -23,8 +23,10 @@ pub struct JournalError(pub TransactionId);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Balances {
     /// The balance less the overdraft.
+    #[serde(rename = "balance_minor")]
     pub balance: SignedAmount,
     /// The held funds.
+    #[serde(rename = "reserved_minor")]
     pub reserved: Amount,
 }
 

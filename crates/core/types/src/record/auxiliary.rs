@@ -51,8 +51,10 @@ pub struct PendingRecord {
     /// Receiving wallet.
     pub to: WalletId,
     /// The amount after all increases and decreases, including what has been captured.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The additional amount for the fee, including what has been paid.
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
     /// Ledger time of creation.
     pub created_ms: u64,
@@ -69,13 +71,17 @@ pub struct PendingRecord {
     /// The current status.
     pub status: PendingStatus,
     /// How much the last capture may exceed what is on hold.
+    #[serde(rename = "tolerance_minor")]
     pub tolerance: Amount,
     /// The part of `amount` that has been captured.
+    #[serde(rename = "captured_minor")]
     pub captured: Amount,
     /// The part of `fee` that has been paid.
+    #[serde(rename = "fee_paid_minor")]
     pub fee_paid: Amount,
     /// The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards
     /// the payer's limit for that day.
+    #[serde(rename = "counted_minor")]
     pub counted: Amount,
     /// Ledger time at which money was last set aside.
     pub counted_ms: u64,
@@ -84,6 +90,7 @@ pub struct PendingRecord {
     /// Whether the payer revoked its standing authority between the first version and this one.
     pub disputed: bool,
     /// How much seizures and reversals have taken of what was on hold, without its fee.
+    #[serde(rename = "taken_minor")]
     pub taken: Amount,
 }
 
@@ -134,6 +141,7 @@ pub struct PaymentRequestRecord {
     /// Receiving wallet.
     pub to: WalletId,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The reference that the payment gets.
     pub reference: String,
@@ -245,6 +253,7 @@ pub struct ScheduleRecord {
     /// Receiving wallet.
     pub to: WalletId,
     /// Amount of each payment.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// First due date, as ledger time.
     pub first_ms: u64,
@@ -354,8 +363,10 @@ pub struct TermsRecord {
     /// The wallet's class.
     pub class: u8,
     /// Credit limit: the maximum overdraft.
+    #[serde(rename = "credit_minor")]
     pub credit: Amount,
     /// Minimum balance that must remain in the wallet.
+    #[serde(rename = "floor_minor")]
     pub floor: Amount,
     /// The action that set these terms.
     pub action: ActionId,
@@ -417,8 +428,10 @@ pub struct ReversalMove {
     /// The wallet.
     pub wallet: WalletId,
     /// Amount that the transaction had credited to the wallet and that is clawed back.
+    #[serde(rename = "taken_minor")]
     pub taken: Amount,
     /// Amount that the transaction had debited from the wallet and that is refunded.
+    #[serde(rename = "given_minor")]
     pub given: Amount,
 }
 
@@ -456,12 +469,15 @@ pub struct ClaimRecord {
     /// The wallet that is owed.
     pub creditor: WalletId,
     /// The original amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Amount repaid so far.
+    #[serde(rename = "paid_minor")]
     pub paid: Amount,
     /// The reversal action that created the claim.
     pub action: ActionId,
     /// The amount that is no longer owed, because it was cancelled, seized or reinstated.
+    #[serde(rename = "cancelled_minor")]
     pub cancelled: Amount,
     /// The payment that the debtor must return. It is absent if the debtor got the money through
     /// other payments of the same reversal.
@@ -509,14 +525,19 @@ pub struct RefundRecord {
     /// The wallet that received the payment.
     pub payee: WalletId,
     /// The amount of the payment, without its fee.
+    #[serde(rename = "paid_minor")]
     pub paid: Amount,
     /// The sum of its refunds, without those that were reversed.
+    #[serde(rename = "refunded_minor")]
     pub refunded: Amount,
     /// The sum of its reversals, also along a trail, without what was reinstated.
+    #[serde(rename = "reversed_minor")]
     pub reversed: Amount,
     /// The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
+    #[serde(rename = "seized_minor")]
     pub seized: Amount,
     /// The part of `reversed` that the payee has not paid: its open claims, and cancelled ones.
+    #[serde(rename = "unrecovered_minor")]
     pub unrecovered: Amount,
     /// Its open claims, oldest first.
     pub claims: Vec<ClaimId>,

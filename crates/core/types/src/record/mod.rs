@@ -84,8 +84,10 @@ pub struct TokenRecord {
     /// The user who issues and redeems the token.
     pub issuer: UserId,
     /// Total ever issued.
+    #[serde(rename = "issued_minor")]
     pub issued: Amount,
     /// Total ever redeemed.
+    #[serde(rename = "redeemed_minor")]
     pub redeemed: Amount,
     /// Charter and policy; absent if the charter is the default policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -113,15 +115,19 @@ pub struct TokenRecord {
 )]
 pub struct StateExtra {
     /// Amount on hold; not included in the balance.
+    #[serde(rename = "reserved_minor")]
     pub reserved: Amount,
     /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    #[serde(rename = "overdraft_minor")]
     pub overdraft: Amount,
     /// Sum of the open claims that the wallet owes.
+    #[serde(rename = "claims_minor")]
     pub claims: Amount,
     /// The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is
     /// zero.
     pub day: u32,
     /// Amount paid and held on that day. Tracked only if the token has a daily limit.
+    #[serde(rename = "paid_today_minor")]
     pub paid_today: Amount,
 }
 
@@ -135,6 +141,7 @@ pub struct WalletStateRecord {
     /// Version number, starting at 1.
     pub version: u64,
     /// The balance, excluding held funds.
+    #[serde(rename = "balance_minor")]
     pub balance: Amount,
     /// Held funds, overdraft, claims and daily total; `None` if all are zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]

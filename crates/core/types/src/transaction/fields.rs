@@ -44,6 +44,7 @@ pub struct Reserve {
     /// Receiving wallet.
     pub to: WalletId,
     /// The amount to set aside.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Last ledger time at which the payment can be captured. The funds are released after
     /// that.
@@ -60,7 +61,7 @@ pub struct Reserve {
     pub reference: String,
     /// How much the agent may capture beyond the hold, such as a tip. It is not set aside, so
     /// that capture can be declined. A chain has no tolerance.
-    #[serde(default)]
+    #[serde(rename = "tolerance_minor", default)]
     pub tolerance: Amount,
 }
 
@@ -75,6 +76,7 @@ pub struct Schedule {
     /// Receiving wallet.
     pub to: WalletId,
     /// Amount of each payment.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// First due date, as ledger time.
     pub first_ms: u64,
@@ -107,6 +109,7 @@ pub struct PayInterest {
     /// The period, rate, day count and rounding rule.
     pub terms: InterestTerms,
     /// The interest.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The height at which it was computed. The operation fails if an entry of the wallet was
     /// back-dated since.
@@ -126,6 +129,7 @@ pub struct Refund {
     /// The wallet that made the payment.
     pub to: WalletId,
     /// The amount, which with earlier refunds must not exceed the payment.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference of at most 64 bytes. It is public and permanent.
     #[serde(default)]
@@ -145,7 +149,7 @@ pub struct Split {
     pub from: WalletId,
     /// The total, without fees. If absent, it is all that the wallet has above its floor, less
     /// the fees. That never uses a credit line.
-    #[serde(default)]
+    #[serde(rename = "amount_minor", default)]
     pub amount: Option<Amount>,
     /// 1 … [`crate::split::PARTS_MAX`] payees. A part that comes to zero is left out.
     pub parts: Vec<SplitPart>,
@@ -163,6 +167,7 @@ pub struct RequestPayment {
     /// Receiving wallet.
     pub to: WalletId,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Last ledger time at which it can be paid.
     pub expires_ms: u64,
@@ -184,6 +189,7 @@ pub struct PayRequest {
     /// The request's receiving wallet.
     pub to: WalletId,
     /// The request's amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
 }
 
@@ -200,6 +206,7 @@ pub struct InterbankTransfer {
     /// Receiving wallet. It can be the paying one.
     pub to: WalletId,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// Payment reference of at most 64 bytes. It is public and permanent.
     #[serde(default)]

@@ -95,6 +95,7 @@ pub enum Operation {
         /// Receiving wallet.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Burns money. Signed by the issuer, who must own the wallet.
@@ -104,6 +105,7 @@ pub enum Operation {
         /// Paying wallet.
         from: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Transfers money between two wallets. Signed by the owner of the paying wallet.
@@ -115,6 +117,7 @@ pub enum Operation {
         /// Receiving wallet.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// Payment reference of at most 64 bytes. It is public and permanent, so it must not
         /// contain personal data.
@@ -147,7 +150,7 @@ pub enum Operation {
         /// The first payment of the chain.
         pending: PendingId,
         /// The amount to capture; all that is on hold if absent.
-        #[serde(default)]
+        #[serde(rename = "amount_minor", default)]
         amount: Option<Amount>,
         /// Keeps the rest on hold for further captures. By default it is released.
         #[serde(default)]
@@ -322,6 +325,7 @@ pub enum Operation {
         /// Paying wallet, which must be that of the member's account.
         from: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Withdraws from a member's confidential balance. Signed by the member.
@@ -333,6 +337,7 @@ pub enum Operation {
         /// Receiving wallet, which must be that of the member's account.
         to: WalletId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
         #[serde(with = "crate::row::hexadecimal")]
@@ -388,7 +393,7 @@ pub enum Operation {
         #[serde(default)]
         to: Option<WalletId>,
         /// The limit; absent to lift it.
-        #[serde(default)]
+        #[serde(rename = "max_amount_minor", default)]
         max_amount: Option<Amount>,
     },
     /// Sets one of a user's limits. Signed by an operator.
@@ -549,6 +554,7 @@ pub enum Operation {
         /// Number of the member.
         member: u16,
         /// The member's balance, which can be zero.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The blinding factor with which `amount` opens the commitment to the balance.
         #[serde(default)]
@@ -561,6 +567,7 @@ pub enum Operation {
         /// The hold's token.
         token: TokenId,
         /// The amount to add.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Releases a part of an open hold. Signed by its agent.
@@ -568,6 +575,7 @@ pub enum Operation {
         /// The hold, which must not be in a chain.
         pending: PendingId,
         /// The amount to release. If nothing is left, the hold ends.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying
@@ -683,6 +691,7 @@ pub enum Operation {
         other: TokenId,
         /// The settled part of all that the creditor has ever received from the debtor. It is a
         /// running total, so a repeat cannot count twice.
+        #[serde(rename = "settled_minor")]
         settled: Amount,
     },
 }

@@ -77,8 +77,10 @@ pub fn mirror_wallet(financial: ChainId, business: ChainId, owner: UserId) -> Wa
 )]
 pub struct ZoneTotals {
     /// Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
+    #[serde(rename = "put_in_minor")]
     pub put_in: Amount,
     /// Recalls, refunds, and what reversals and claims took.
+    #[serde(rename = "taken_out_minor")]
     pub taken_out: Amount,
 }
 
@@ -209,6 +211,7 @@ pub struct MirrorBalance {
     pub totals: ZoneTotals,
     /// What was taken out in the financial zone but was not in the mirror wallet's balance. The
     /// next money to arrive covers it, so if it is positive, the balance is zero.
+    #[serde(rename = "shortfall_minor")]
     pub shortfall: Amount,
     /// False if the owner has unbound the zone wallet.
     pub is_bound: bool,

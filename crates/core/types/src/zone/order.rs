@@ -75,6 +75,7 @@ pub enum ZoneOperation {
         /// The owner of both wallets.
         owner: UserId,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
     },
     /// Moves money back to the home wallet, without a fee or the business zone's consent. Signed
@@ -87,7 +88,7 @@ pub enum ZoneOperation {
         /// The owner of both wallets.
         owner: UserId,
         /// The amount; the whole balance if absent.
-        #[serde(default)]
+        #[serde(rename = "amount_minor", default)]
         amount: Option<Amount>,
     },
     /// Sends a sync for each of these bindings that is due, while there are free slots. Anyone may
@@ -125,9 +126,10 @@ pub enum ZoneOperation {
         /// The receiver.
         payee: Payee,
         /// The amount.
+        #[serde(rename = "amount_minor")]
         amount: Amount,
         /// The greatest fee that the payer accepts. It is held with the amount.
-        #[serde(default)]
+        #[serde(rename = "max_fee_minor", default)]
         max_fee: Amount,
         /// Payment reference of at most 64 bytes. It is public and permanent in both zones.
         #[serde(default)]
@@ -174,6 +176,7 @@ pub struct ReservedLeg {
     /// The payment.
     pub leg: Leg,
     /// The fee in the leg's token, which is held with it.
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
     /// The receiver of the fee, if the token has one.
     pub fee_receiver: Option<WalletId>,

@@ -68,8 +68,10 @@ pub struct OrderPayload {
     /// The receiver.
     pub payee: Payee,
     /// The amount.
+    #[serde(rename = "amount_minor")]
     pub amount: Amount,
     /// The greatest fee that the payer accepts.
+    #[serde(rename = "max_fee_minor")]
     pub max_fee: Amount,
     /// Payment reference of at most 64 bytes.
     pub reference: String,
@@ -99,6 +101,7 @@ pub fn keys_digest(access: &Access) -> Hash {
 )]
 pub struct OrderSettlement {
     /// The fee that was charged.
+    #[serde(rename = "fee_minor")]
     pub fee: Amount,
 }
 

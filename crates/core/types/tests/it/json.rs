@@ -42,7 +42,7 @@ fn a_genesis_with_a_missing_or_wrong_field_is_refused_and_the_field_named() {
     assert!(message.contains("missing field `rules`"), "{message}");
     let message = refusal_of(|value| value["users"][0]["access"] = json!({"single": "rsa:00"}));
     assert!(message.contains("'rsa:00' is not a public key"), "{message}");
-    let message = refusal_of(|value| value["wallets"][0]["balances"]["JPY"] = json!("1e6"));
+    let message = refusal_of(|value| value["wallets"][0]["balances_minor"]["JPY"] = json!("1e6"));
     assert!(message.contains("'1e6' is not an amount"), "{message}");
     let message = refusal_of(|value| value["voters"][0]["key"] = json!("00"));
     assert!(message.to_lowercase().contains("length"), "{message}");
@@ -244,13 +244,13 @@ fn omitted_fields_get_their_defaults() {
                "policy": {}}),
         json!({"type": "create_token", "symbol": "USD", "name": "x", "decimals": 2, "issuer": user,
                "policy": {"freezable": true}, "grants": []}),
-        json!({"type": "transfer", "token": 1, "from": from, "to": to, "amount": "1"}),
-        json!({"type": "reserve", "token": 1, "from": from, "to": to, "amount": "1",
+        json!({"type": "transfer", "token": 1, "from": from, "to": to, "amount_minor": "1"}),
+        json!({"type": "reserve", "token": 1, "from": from, "to": to, "amount_minor": "1",
                "expires_ms": 1}),
         json!({"type": "post", "pending": money::pending_id()}),
         json!({"type": "propose_bundle", "parties": [user], "expires_ms": 1,
-               "legs": [{"token": 1, "from": from, "to": to, "amount": "1"}]}),
-        json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
+               "legs": [{"token": 1, "from": from, "to": to, "amount_minor": "1"}]}),
+        json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount_minor": "1",
                "first_ms": 1, "on_insufficient_funds": "skip"}),
         order(json!({"type": "freeze", "token": 1, "target": "token", "direction": "both"})),
         order(json!({"type": "reverse", "token": 1, "payments": []})),
@@ -266,7 +266,7 @@ fn omitted_fields_get_their_defaults() {
     // A default would silently remove the wallet's floor.
     let terms = order(json!({"type": "set_terms", "token": 1, "wallet": to, "approved": true}));
     assert!(serde_json::from_value::<Operation>(terms).is_err());
-    let missing = json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount": "1",
+    let missing = json!({"type": "schedule", "token": 1, "from": from, "to": to, "amount_minor": "1",
                          "first_ms": 1});
     let error = serde_json::from_value::<Operation>(missing)
         .expect_err("on_insufficient_funds is required");

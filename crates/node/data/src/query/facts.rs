@@ -7,14 +7,14 @@
 //! - Every posting belongs to exactly one fact, in order, and a fact has at most two.
 //! - A failed transaction concerns only wallets whose owners signed it, because anyone can name
 //!   any wallet in one.
-//! - A duplicate declines nothing, because its external id is that of a request that succeeded.
+//! - A duplicate declines nothing, because an earlier transaction has paid its order.
 
 use crate::query::rows::newest_location;
 use kanjo_api::events::{
     Event, EventClose, EventFreeze, EventHold, EventHoldChange, EventId, EventMovement,
     EventPayment, EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
-use kanjo_api::payments::{all_attempts, is_signed_for};
+use kanjo_api::payments::{all_attempts, is_duplicate, is_signed_for};
 use kanjo_api::zones::Order;
 use kanjo_ledger::Ledger;
 use kanjo_types::books::CloseRecord;
@@ -101,7 +101,7 @@ impl<'a> Source<'a> {
         let mut list = FactList { source: self, items: items.collect(), facts: Vec::new() };
         if self.entry.result.is_ok() {
             list.add_effects();
-        } else if self.entry.result != ResultCode::ExternalIdTaken {
+        } else if !is_duplicate(self.entry.result) {
             list.add_requests();
         }
         if list.facts.is_empty() {

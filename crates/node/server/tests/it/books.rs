@@ -190,7 +190,7 @@ impl Books {
         while let Some(cursor) = &page.next_cursor {
             let next: Statement =
                 read(self.bank.node.address(), &format!("{path}&cursor={cursor}"));
-            assert_eq!(next.opening_balance, page.closing_balance);
+            assert_eq!(next.opening_booked, page.closing_booked);
             page = next;
         }
         page
@@ -213,7 +213,7 @@ impl Books {
                 .sum()
         };
         let booked = net(&[AccountKind::Balance, AccountKind::Reserved]);
-        assert_eq!(sum(|it| it.closing_balance), booked, "{from} to {to}");
+        assert_eq!(sum(|it| it.closing_booked), booked, "{from} to {to}");
         assert_eq!(sum(|it| it.closing_available), net(&[AccountKind::Balance]), "{from} to {to}");
     }
 
@@ -460,7 +460,7 @@ fn interest_accrues_on_the_balances_at_local_midnight_across_a_leap_day_and_a_cl
     let charged = it.get(&format!("{early}&side=debit")).json();
     it.run(0, swap(0, 1));
     assert_eq!(
-        (charged["accruals"][0]["amount"].as_str(), charged["accruals"].get(1)),
+        (charged["accruals"][0]["amount_minor"].as_str(), charged["accruals"].get(1)),
         (Some("83"), None)
     );
 
@@ -531,7 +531,7 @@ fn statements_by_value_date_add_up_to_the_trial_balance() {
         days[position..].iter().for_each(|to| it.assert_statements_add_up(from, to));
     }
     let day = "from=2027-01-31&to=2027-01-31";
-    let closing = |query: &str| it.statement(2, query).closing_balance;
+    let closing = |query: &str| it.statement(2, query).closing_booked;
     assert_eq!(closing(day), Amount(500 - 40 + 25 + 11 + 13).into());
     assert_eq!(closing(&format!("{day}&by=booking_date")), Amount(500 - 40).into());
 
@@ -686,7 +686,7 @@ fn a_refusal_names_the_parameter_at_fault() {
         assert_eq!((&*refused.code(), &*refused.field()), (code, field), "{path}");
     }
     let in_tokyo = it.get("trial-balance?token=JPY&date=2027-01-30&time_zone=Asia/Tokyo").json();
-    assert_eq!(in_tokyo["total_debit"], (5 * GENESIS_BALANCE).to_string());
+    assert_eq!(in_tokyo["total_debit_minor"], (5 * GENESIS_BALANCE).to_string());
     let before_genesis = it.get("trial-balance?token=JPY&date=2023-01-01").json();
     assert_eq!(before_genesis["lines"], serde_json::json!([]));
     let issuer = it.bank.key("issuer", &[Scope::ReadOwn], 0);

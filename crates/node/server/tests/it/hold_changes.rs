@@ -87,7 +87,7 @@ fn a_statement_books_each_capture_and_keeps_only_the_rest_pending() {
     let (pending, payer) = (place(&it), it.customer(1));
     let balances = |it: &Statement| {
         let open = Vec::from_iter(it.open_holds().iter().map(|it| it.amount.0));
-        (it.closing_balance.gain(), it.closing_available.gain(), open)
+        (it.closing_booked.gain(), it.closing_available.gain(), open)
     };
     it.run(1, [increase(pending, 500)]);
     it.run(2, [Operation::DecreaseHold { pending, amount: Amount(300) }]);

@@ -38,12 +38,12 @@ fn pages(node: &RunningNode, path: &str) -> Vec<Statement> {
             pages.last().unwrap(),
         );
         assert_eq!(
-            (page.opening_balance, page.opening_reserved, page.opening_available),
-            (last.closing_balance, last.closing_reserved, last.closing_available)
+            (page.opening_booked, page.opening_reserved, page.opening_available),
+            (last.closing_booked, last.closing_reserved, last.closing_available)
         );
         assert_eq!(
-            page.opening_balance.gain() + page.total_credits.0 - page.total_debits.0,
-            page.closing_balance.gain()
+            page.opening_booked.gain() + page.total_credits.0 - page.total_debits.0,
+            page.closing_booked.gain()
         );
         assert!(!last.is_final);
         pages.push(page);
@@ -172,7 +172,7 @@ fn long_statements_are_cut_at_local_midnight_and_equal_their_proofs() {
             proofs.last().unwrap().closing.balance,
             proofs.last().unwrap().is_final,
         );
-        assert_eq!((first.opening_balance, last.closing_balance, last.is_final), proven, "{dates}");
+        assert_eq!((first.opening_booked, last.closing_booked, last.is_final), proven, "{dates}");
         let entries: Vec<_> = plain
             .iter()
             .flat_map(|page| &page.entries)
@@ -190,7 +190,7 @@ fn long_statements_are_cut_at_local_midnight_and_equal_their_proofs() {
             (count, is_final, 1 + count / 1_000),
             "{dates}"
         );
-        last.closing_balance.gain()
+        last.closing_booked.gain()
     };
     let closing = check(&node, "from=2027-01-16", (1_200, false));
     assert_eq!(closing, ledger.balances(&client(&node))[1]);

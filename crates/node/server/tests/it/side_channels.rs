@@ -202,7 +202,7 @@ fn a_merchant_sees_that_its_hold_is_reduced_or_disputed() {
     let get = |path: &str| bank.send(Some(&merchant), "GET", path).json();
     let status = || {
         let view = get(&format!("/v1/holds/{hold}"));
-        json!([view["status"], view["taken"], view["is_disputed"]])
+        json!([view["status"], view["taken_minor"], view["is_disputed"]])
     };
     run(&bank, 0, action(seize_one(&bank), Vec::new()));
     assert_eq!(status(), json!(["held", "1", false]));

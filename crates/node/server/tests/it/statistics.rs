@@ -39,7 +39,7 @@ fn a_reference_finds_its_postings_also_from_a_rebuilt_index() {
     bank.admin.submit(&failed).unwrap();
     let hold = serde_json::json!({
         "type": "reserve", "token": 1, "from": bank.ledger.wallets[0], "to": bank.ledger.wallets[1],
-        "amount": "7", "expires_ms": bank.admin.status().unwrap().clock.time_ms + 3_600_000, "reference": "rent",
+        "amount_minor": "7", "expires_ms": bank.admin.status().unwrap().clock.time_ms + 3_600_000, "reference": "rent",
     });
     bank.run(0, vec![serde_json::from_value(hold).unwrap()]);
     assert_eq!(search(&bank, "reference=rent&limit=2"), [[7, 5], [3, 1]]);

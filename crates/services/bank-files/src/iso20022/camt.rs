@@ -60,8 +60,8 @@ pub fn write(
         Report::Notification => None,
     };
     if let Some([booked, available]) = closing {
-        parts.push(balance("OPBD", statement.opening_balance, &shown.from, currency)?);
-        parts.push(balance(booked, statement.closing_balance, &shown.to, currency)?);
+        parts.push(balance("OPBD", statement.opening_booked, &shown.from, currency)?);
+        parts.push(balance(booked, statement.closing_booked, &shown.to, currency)?);
         parts.push(balance("OPAV", statement.opening_available, &shown.from, currency)?);
         parts.push(balance(available, statement.closing_available, &shown.to, currency)?);
     }

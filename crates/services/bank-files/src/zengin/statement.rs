@@ -242,10 +242,10 @@ pub fn write(
         Number(account.kind.unwrap_or(1).into(), 1),
         Number(account.number.into(), 10),
         Text(&first_name(&known.owner.names), 40),
-        sign(statement.opening_balance),
+        sign(statement.opening_booked),
         // A passbook account.
         Number(1, 1),
-        magnitude(statement.opening_balance),
+        magnitude(statement.opening_booked),
     ])?;
     for (number, entry) in (1..).zip(shown.entries) {
         writer.entry(number, entry, shown.local(entry.time_ms)?.date(), known)?;
@@ -258,8 +258,8 @@ pub fn write(
         Yen(statement.total_credits.0, 13),
         Number(debits, 6),
         Yen(statement.total_debits.0, 13),
-        sign(statement.closing_balance),
-        magnitude(statement.closing_balance),
+        sign(statement.closing_booked),
+        magnitude(statement.closing_booked),
         Number(credits + debits, 7),
     ])?;
     // The number of all records, including this one, and of accounts.

@@ -93,13 +93,17 @@ pub struct LedgerSummary {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct Balances {
     /// What the zone wallet holds.
+    #[serde(rename = "zone_wallet_minor")]
     pub zone_wallet: SignedAmount,
     /// What the mirror wallet holds, with its reservations and less its shortfall.
+    #[serde(rename = "mirror_minor")]
     pub mirror: SignedAmount,
     /// Charges, recalls, refunds, orders from other banks and other changes that the business zone
     /// has not applied.
+    #[serde(rename = "unsynced_minor")]
     pub unsynced: SignedAmount,
     /// Orders that are settled and not delivered, with their fees.
+    #[serde(rename = "undelivered_minor")]
     pub undelivered: SignedAmount,
 }
 

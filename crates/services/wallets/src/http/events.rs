@@ -330,9 +330,7 @@ impl Manager {
         types: &[TypePattern],
     ) -> Result<Option<(Event, Vec<Party>)>> {
         let is_foreign_failure = source.failed_operation.is_some() && source.author != self.user;
-        // Like a duplicate, a second payment of a request declines nothing.
-        let is_repeat = source.result == ResultCode::PaymentRequestPaid;
-        if is_foreign_failure || is_repeat || type_of(source.kind, None).is_none() {
+        if is_foreign_failure || type_of(source.kind, None).is_none() {
             return Ok(None);
         }
         self.client.require_height(source.height);

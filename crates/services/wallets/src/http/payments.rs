@@ -307,8 +307,6 @@ impl Manager {
         }
         let token = self.token_of(view.token)?;
         let decimal = |amount| Decimal::new(amount, token.decimals);
-        let reversed = (view.reversed > Amount::ZERO).then(|| self.paid(view.id)).transpose()?;
-        let unrecovered = reversed.flatten().map_or(Amount::ZERO, |it| it.unrecovered);
         let payment = Payment {
             id: view.id,
             kind: self.kind_of(view.kind, sides, &view.reference, view.item.is_some())?,
@@ -332,7 +330,7 @@ impl Manager {
             fee: decimal(view.fee),
             refunded: decimal(view.refunded),
             reversed: decimal(view.reversed),
-            unrecovered: decimal(unrecovered),
+            unrecovered: decimal(view.unrecovered),
             timeline: timeline(view.timeline, token.decimals),
             is_complete: view.is_complete,
         }))
@@ -397,8 +395,7 @@ impl Manager {
                 let is_foreign_label = query.external_id.is_some()
                     && view.failure.is_some()
                     && view.label.as_ref().is_none_or(|it| it.namespace != self.user);
-                let is_repeat = view.failure == Some(ResultCode::PaymentRequestPaid);
-                if !is_foreign_label && !is_repeat && !self.is_foreign_failure(&view)? {
+                if !is_foreign_label && !self.is_foreign_failure(&view)? {
                     let details = self.details(view)?;
                     payments.extend(details.filter(|it| kind.is_none_or(|k| k == it.payment.kind)));
                 }
@@ -598,11 +595,11 @@ pub(super) async fn get(
 }
 
 /// Lists all movements of money, newest first. A page may be short or empty; continue with its
-/// `next_cursor`. Those that failed are listed only with the status `failed`.
+/// `next_cursor`. Those that failed are listed only with the status `failed`, and only for their
+/// payer, which for a top-up is `treasury`.
 ///
-/// An external id finds the movements of its request, oldest first, and then their reversals and
-/// those refunds that have no external id of their own. If no request with that id has succeeded,
-/// it finds those that were declined.
+/// An external id finds the movements of its request, oldest first, and then their refunds and
+/// reversals. If no request with that id has succeeded, it finds those that were declined.
 #[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
     params(ListParameters, KindParameter),
     responses((status = 200, description = "A page of movements.", body = PaymentList), (status = 422)))]

@@ -76,7 +76,7 @@ pub(super) struct Entry {
     /// The amount.
     amount: Decimal,
     /// The booked balance after this entry, which includes the held money.
-    balance: SignedDecimal,
+    booked: SignedDecimal,
     /// The held money after this entry.
     held: Decimal,
     /// The booked balance less the held money after this entry.
@@ -115,7 +115,7 @@ pub(super) struct Statement {
     /// The date by which the entries are selected.
     by: DateBasis,
     /// The booked balance at the start, which includes the held money.
-    opening_balance: SignedDecimal,
+    opening_booked: SignedDecimal,
     /// The held money at the start.
     opening_held: Decimal,
     /// The booked balance less the held money at the start, without any credit line or floor.
@@ -125,7 +125,7 @@ pub(super) struct Statement {
     /// The sum of the booked credits.
     total_credits: Decimal,
     /// The booked balance at the end, which includes the held money.
-    closing_balance: SignedDecimal,
+    closing_booked: SignedDecimal,
     /// The held money at the end.
     closing_held: Decimal,
     /// The booked balance less the held money at the end, without any credit line or floor.
@@ -173,7 +173,7 @@ fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<State
         account: entry.account,
         direction: entry.direction,
         amount: decimal(entry.amount),
-        balance: signed(entry.booked.unwrap_or_default()),
+        booked: signed(entry.booked.unwrap_or_default()),
         available: signed(entry.balance.unwrap_or_default()),
         held: decimal(entry.reserved.unwrap_or_default()),
         counterparty: entry.counterparty,
@@ -189,12 +189,12 @@ fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<State
         all.into_iter().map(|it| Ok(entry(kind(&it)?, it))).collect()
     };
     Ok(Statement {
-        opening_balance: signed(statement.opening_balance),
+        opening_booked: signed(statement.opening_booked),
         opening_held: decimal(statement.opening_reserved),
         opening_available: signed(statement.opening_available),
         total_debits: decimal(statement.total_debits),
         total_credits: decimal(statement.total_credits),
-        closing_balance: signed(statement.closing_balance),
+        closing_booked: signed(statement.closing_booked),
         closing_held: decimal(statement.closing_reserved),
         closing_available: signed(statement.closing_available),
         entries: entries(statement.entries)?,

@@ -19,7 +19,7 @@ fn what_was_posted_can_be_read_back() {
     );
     assert_includes(
         &app.get("customers/alice/statement?token=JPY").ok(),
-        &json!({ "total_debits": "300", "closing_balance": "700", "closing_available": "500" }),
+        &json!({ "total_debits": "300", "closing_booked": "700", "closing_available": "500" }),
     );
     let capture = app.post(&format!("{hold_path}/capture"), "", json!({ "amount": "150" }));
     assert_includes(
@@ -46,7 +46,7 @@ fn what_was_posted_can_be_read_back() {
     let statement = app.get("customers/alice/statement?token=JPY&time_zone=Asia/Tokyo").ok();
     assert_includes(
         &statement,
-        &json!({ "opening_balance": "0", "total_credits": "1251", "closing_balance": "0" }),
+        &json!({ "opening_booked": "0", "total_credits": "1251", "closing_booked": "0" }),
     );
     assert!(app.get("customers/shop/statement?token=JPY&format=csv").text.contains("order-1"));
     app.post("customers/shop/close", "", json!({})).is(422, "wallet_not_empty");
@@ -263,7 +263,10 @@ fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
 
     // The command line agrees.
     assert_eq!(kanjo(&dev, &format!("payment show {transaction}"))["status"], "reversed");
-    assert_eq!(kanjo(&dev, &format!("tx show {transaction}"))["payments"][0]["reversed"], "2500");
+    assert_eq!(
+        kanjo(&dev, &format!("tx show {transaction}"))["payments"][0]["reversed_minor"],
+        "2500"
+    );
     let listed = kanjo(&dev, "payment list --token EUR --min-amount 30 --since 1h");
     assert_eq!(listed["payments"][0]["id"], capture["id"]);
     assert_eq!(kanjo(&dev, "hold search --status reversed")["holds"][0]["id"], hold);

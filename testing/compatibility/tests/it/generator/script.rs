@@ -353,7 +353,7 @@ impl Script {
                 let mut balances = kanjo_types::books::ClosingBalances::default();
                 for line in first.as_array().unwrap() {
                     let text = |name: &str| line[name].as_str().unwrap_or_default();
-                    let amounts = (typed!(line["debit"]), typed!(line["credit"]));
+                    let amounts = (typed!(line["debit_minor"]), typed!(line["credit_minor"]));
                     balances.add((text("account"), text("category")), amounts).unwrap();
                 }
                 json!(balances.lines())
