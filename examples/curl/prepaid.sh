@@ -26,7 +26,7 @@ post refunds return '{"payment": "'"$order"'", "amount": "200"}' >/dev/null
 
 get "customers/$alice/balances" | jq -r '.balances[] | "balance: \(.available) \(.token)"'
 get "customers/$alice/statement?token=JPY" |
-    jq -r '.entries[] | "\(.kind) \(.direction) \(.amount) \(.balance)"'
+    jq -r '.entries[] | "\(.kind) \(.direction) \(.amount) \(.booked)"'
 
 # The manager delivers the events of this run's payments to a webhook.
 state=$(mktemp -d)

@@ -39,8 +39,8 @@ print("balance:", kanjo.balance(alice.wallet, "JPY").available, "JPY")
 # The statement is verified from the genesis file: the node cannot omit or change an entry.
 for entry in kanjo.prove_statement(alice.wallet, "JPY").entries:
     if entry.is_booked:
-        kind, amount = entry.posting.kind, entry.posting.amount
-        print(f"{kind:8} {entry.direction:6} {amount:5} {entry.after.booked:5}")
+        kind, amount = entry.posting.kind, entry.posting.amount_minor
+        print(f"{kind:8} {entry.direction:6} {amount:5} {entry.after.booked_minor:5}")
 
 
 class ShopWebhook(BaseHTTPRequestHandler):
@@ -48,7 +48,7 @@ class ShopWebhook(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"]))
         try:
             for entry in verify_webhook(secret.read_text(), self.headers, body).entries:
-                print("webhook:", entry.kind, entry.direction, entry.amount, entry.symbol)
+                print("webhook:", entry.kind, entry.direction, entry.amount_minor, entry.symbol)
             self.send_response_only(204)
         except WebhookError:
             self.send_response_only(401)

@@ -36,14 +36,14 @@ console.log(`balance: ${(await kanjo.balance(alice.wallet, "JPY")).available} JP
 // The statement is verified from the genesis file: the node cannot omit or change an entry.
 const { fact } = await kanjo.proveStatement(alice.wallet, { token: "JPY" });
 for (const { posting, side, after } of fact.lines.filter((it) => isBooked(it.posting))) {
-  console.log(`${posting.kind} ${side} ${posting.amount}: balance ${bookedBalance(after)}`);
+  console.log(`${posting.kind} ${side} ${posting.amount_minor}: balance ${bookedBalance(after)}`);
 }
 
 const state = mkdtempSync(`${directory}/webhook-`);
 const server = createServer(async (request, response) => {
   try {
     const event = verifyWebhook(read(`${state}/secret`), request.headers, await text(request));
-    for (const it of event.entries) console.log(`webhook: ${it.kind} ${it.direction} ${it.amount} ${it.symbol}`);
+    for (const it of event.entries) console.log(`webhook: ${it.kind} ${it.direction} ${it.amount_minor} ${it.symbol}`);
     response.end(() => event.type === "payment.refunded" && relay.kill());
   } catch {
     response.writeHead(401).end();

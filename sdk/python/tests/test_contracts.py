@@ -86,12 +86,12 @@ def test_a_transfer_over_a_bridge_is_proven_to_be_in_flight(ledger: Ledger) -> N
     signers = t.BridgeSigners(addresses=[to], threshold=1)
     for operation in (
         t.BridgeOperationRegister(name=name, chain_id=1, contract=to, signers=signers),
-        t.BridgeOperationAllow(bridge=bridge, token=token, limits=t.BridgeLimits(daily=100)),
+        t.BridgeOperationAllow(bridge=bridge, token=token, limits=t.BridgeLimits(daily_minor=100)),
     ):
         ledger.operator.add(t.OperationBridge(operation=operation))
     (sent,) = ledger.payer.bridge_send(bridge=bridge, to=to, amount="7", token=token).transfers
     proven = kanjo.prove_bridge_transfer(bridge, sent.sequence)
-    assert (proven.amount, proven.result) == (7, None)
+    assert (proven.amount_minor, proven.result) == (7, None)
     with pytest.raises(ApiError, match="unknown_record"):
         kanjo.prove_bridge_transfer(bridge, 1, "inbound")
 

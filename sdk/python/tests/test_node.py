@@ -75,7 +75,7 @@ def test_the_trust_policy_applies_to_online_proofs(ledger: Ledger) -> None:
     client = ledger.connect(
         node, trust=t.TrustPolicy(trusted_header=pin), max_proof_age_s=600
     ).kanjo
-    assert [state.balance for state in client.prove_wallet(ledger.payee).values()] == [1]
+    assert [state.balance_minor for state in client.prove_wallet(ledger.payee).values()] == [1]
     for trust, code in (
         (t.TrustPolicy(trusted_header=replace(pin, hash="00" * 32)), "other_history"),
         (t.TrustPolicy(min_signers=2), "weak_link"),
@@ -111,7 +111,7 @@ def test_reads_return_typed_views_and_follow_own_writes(ledger: Ledger, proxy: P
     assert kanjo.outcome(receipt.id) == replace(receipt, replayed=True)
     assert kanjo.outcome_of_key(payer.user, "..") is None
     trial = kanjo.trial_balance("JPY")
-    assert trial.total_debit == trial.total_credit >= 1000
+    assert trial.total_debit_minor == trial.total_credit_minor >= 1000
     with pytest.raises(ApiError, match="unknown_transaction"):
         kanjo.transaction("00" * 32)
 

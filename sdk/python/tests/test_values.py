@@ -65,11 +65,11 @@ def test_a_mistyped_id_is_refused() -> None:
 
 
 def test_an_invalid_field_is_named() -> None:
-    transfer = {"type": "transfer", "token": 1, "from": WALLET, "to": WALLET, "amount": "1"}
+    transfer = {"type": "transfer", "token": 1, "from": WALLET, "to": WALLET, "amount_minor": "1"}
     for change, named in (
         ({"token": True}, "token"),
         ({"memo": ""}, "memo"),
-        ({"amount": 2**53}, "amount"),
+        ({"amount_minor": 2**53}, "amount_minor"),
     ):
         with pytest.raises(InvalidArgumentError, match=named):
             codec.from_json("Operation", transfer | change)

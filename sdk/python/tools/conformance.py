@@ -15,6 +15,7 @@ from typing import Any
 from kanjo import (
     Account,
     Entry,
+    FailedError,
     Kanjo,
     KanjoError,
     Key,
@@ -163,16 +164,20 @@ class Driver:
 
     def statement(self, **period: Any) -> Any:
         found = self.kanjo.statement(**period)
-        closing = found.closing_balance, found.closing_available
-        return _summary(found.opening_balance, *closing, len(found.entries))
+        closing = found.closing_booked_minor, found.closing_available_minor
+        return _summary(found.opening_booked_minor, *closing, len(found.entries))
 
     def prove_statement(self, **period: Any) -> Any:
         proven = self.kanjo.prove_statement(**period)
         closing, count = proven.closing, sum(entry.is_booked for entry in proven.entries)
-        return _summary(proven.opening.booked, closing.booked, closing.balance, count)
+        return _summary(
+            proven.opening.booked_minor, closing.booked_minor, closing.balance_minor, count
+        )
 
     def prove_wallet(self, wallet: str) -> Any:
-        return {token: str(it.balance) for token, it in self.kanjo.prove_wallet(wallet).items()}
+        return {
+            token: str(it.balance_minor) for token, it in self.kanjo.prove_wallet(wallet).items()
+        }
 
     def prove_transaction(self, id: str) -> Any:
         return self.kanjo.prove_transaction(id).receipt.receipt.result
@@ -227,6 +232,8 @@ def main() -> None:
             if isinstance(error, LedgerRestoredError):
                 common = {"common_height": error.common_height, "resume_after": error.resume_after}
                 response["error"] |= common
+            if isinstance(error, FailedError) and error.duplicate_of:
+                response["error"]["duplicate_of"] = error.duplicate_of
         print(json.dumps(response), flush=True)
 
 

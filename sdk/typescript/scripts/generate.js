@@ -150,7 +150,7 @@ const pascal = (name) => camel(`_${name}`);
 /** The type that callers write for each form of parameter, and its conversion to the field. */
 const FORMS = {
   token: { type: "TokenInput", convert: (name) => `await this.tokenNumber(${name})` },
-  amount: { type: "AmountInput", convert: (name) => `(await this.money(token, ${name})).amount` },
+  amount: { type: "AmountInput", convert: (name) => `(await this.money(token, ${name})).amount_minor` },
   time: { type: "Time", convert: (name) => `milliseconds("${name}", ${name})` },
   day: { type: "Day", convert: (name) => name },
   time_zone: { type: "string", convert: (name) => `await this.kanjo.timeZoneRule(${name}, { signal: this.signal })` },

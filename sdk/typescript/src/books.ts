@@ -14,7 +14,9 @@ const compareText = (a: string, b: string) => compareBytes(utf8ToBytes(a), utf8T
 /** Returns the sums by account and category that are not zero, in the order of a close. */
 function sumsOf(lines: TrialBalance["lines"]): Sum[] {
   const sums = new Map<string, Sum>();
-  for (const { account, category, debit, credit } of lines.filter((it) => it.debit > 0n || it.credit > 0n)) {
+  for (const { account, category, debit_minor: debit, credit_minor: credit } of lines.filter(
+    (it) => it.debit_minor > 0n || it.credit_minor > 0n,
+  )) {
     const key = `${account} ${category ?? ""}`;
     const [, , debits = 0n, credits = 0n] = sums.get(key) ?? [];
     sums.set(key, [account, category ?? "", debits + debit, credits + credit]);
@@ -36,7 +38,12 @@ export function closingAction(report: TrialBalance): Extract<AdminAction, { type
   if (!report?.date || !report.is_over)
     throw new InvalidArgumentError("trialBalance", "expected one as of a date that had ended by its last block");
   const { token, date: through, height } = report;
-  const line = ([account, category, debit, credit]: Sum): ClosingLine => ({ account, category, debit, credit });
+  const line = ([account, category, debit, credit]: Sum): ClosingLine => ({
+    account,
+    category,
+    debit_minor: debit,
+    credit_minor: credit,
+  });
   const lines = sumsOf(report.lines).map(line);
   return { type: "close_period", token, through, height, trial_balance: trialBalanceDigest(report), lines };
 }
@@ -46,4 +53,4 @@ export function closingAction(report: TrialBalance): Extract<AdminAction, { type
  * period's last day. One that overlaps another paid period stays, so that the ledger refuses it.
  */
 export const dueAccruals = ({ accruals, terms }: AccrualPage): Accrual[] =>
-  accruals.filter((it) => it.amount > 0n && it.accrued_through !== terms.period.last);
+  accruals.filter((it) => it.amount_minor > 0n && it.accrued_through !== terms.period.last);

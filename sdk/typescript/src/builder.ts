@@ -40,7 +40,7 @@ const byId = (a: UserId, b: UserId) => (idBytes(a) < idBytes(b) ? -1 : 1);
 
 function partOf(token: Token, { to, ...portion }: args.SplitPart): SplitPart {
   if (Object.keys(portion).length === 1) {
-    if ("amount" in portion) return { to, portion: { amount: token.amount(portion.amount).units } };
+    if ("amount" in portion) return { to, portion: { amount_minor: token.amount(portion.amount).units } };
     if ("remainder" in portion && portion.remainder === true) return { to, portion: "remainder" };
     if ("share" in portion && portion.share?.length === 2)
       return { to, portion: { share: { numerator: portion.share[0], denominator: portion.share[1] } } };
@@ -87,7 +87,9 @@ export class TransactionBuilder extends PlainBuilder {
     return this.step(async () => {
       refuseUnknown(rest);
       const [payment, fee] = [await this.money(token, amount), await this.money(token, maxFee)];
-      return [{ type: "require", condition: { if: "fee_at_most", wallet, ...payment, max_fee: fee.amount } }];
+      return [
+        { type: "require", condition: { if: "fee_at_most", wallet, ...payment, max_fee_minor: fee.amount_minor } },
+      ];
     });
   }
 
@@ -153,7 +155,7 @@ export class TransactionBuilder extends PlainBuilder {
         type: "split",
         token: unit.id,
         from,
-        amount: total,
+        amount_minor: total,
         parts: parts.map((it) => partOf(unit, it)),
         reference,
       };
@@ -168,7 +170,7 @@ export class TransactionBuilder extends PlainBuilder {
       if ([to, amount, token].some((it) => it !== undefined))
         throw new InvalidArgumentError("request", "state all of to, amount and token, or none");
       const terms = await this.kanjo.paymentRequest(request, { signal: this.signal });
-      return { type: "pay_request", request, from, to: terms.to, token: terms.token, amount: terms.amount };
+      return { type: "pay_request", request, from, to: terms.to, token: terms.token, amount_minor: terms.amount_minor };
     });
   }
 
@@ -189,7 +191,9 @@ export class TransactionBuilder extends PlainBuilder {
   decreaseHold({ hold, amount, ...rest }: args.ChangeHold): this {
     return this.step(async () => {
       refuseUnknown(rest);
-      return [{ type: "decrease_hold", pending: hold, amount: (await this.#moneyOfHold(hold, amount)).amount }];
+      return [
+        { type: "decrease_hold", pending: hold, amount_minor: (await this.#moneyOfHold(hold, amount)).amount_minor },
+      ];
     });
   }
 
@@ -197,7 +201,12 @@ export class TransactionBuilder extends PlainBuilder {
   capture({ hold, amount, keepRest: keep_rest, ...label }: args.Capture): this {
     return this.labelled(label, async () => {
       const money = amount === undefined ? null : await this.#moneyOfHold(hold, amount);
-      return { type: "post", pending: parseField("hold", PendingId, hold), amount: money?.amount, keep_rest };
+      return {
+        type: "post",
+        pending: parseField("hold", PendingId, hold),
+        amount_minor: money?.amount_minor,
+        keep_rest,
+      };
     });
   }
 
@@ -217,7 +226,7 @@ export class TransactionBuilder extends PlainBuilder {
       const { token, evidence, from: to, to: from } = payment;
       if (evidence === null) throw new ApiError("forbidden", "This API key may not read the receiver's wallet.", 403);
       const money =
-        amount === undefined ? { token, amount: await this.#restOf(payment) } : await this.money(token, amount);
+        amount === undefined ? { token, amount_minor: await this.#restOf(payment) } : await this.money(token, amount);
       return { type: "refund", payment: payment.id, from, to, reference, evidence, ...money };
     });
   }
@@ -226,7 +235,7 @@ export class TransactionBuilder extends PlainBuilder {
    * Returns the amount of a refund that names none. A retry must repeat the amount of the first
    * attempt, which has changed what is left.
    */
-  async #restOf({ id, amount, refundable }: PaymentView): Promise<bigint> {
+  async #restOf({ id, amount_minor: amount, refundable_minor: refundable }: PaymentView): Promise<bigint> {
     const [key, options] = [this.#idempotencyKey, { signal: this.signal }];
     const first =
       key &&
@@ -237,7 +246,7 @@ export class TransactionBuilder extends PlainBuilder {
     const earlier = first ? (await this.kanjo.transaction(first.id, options)).transaction.body.operations : [];
     const repeated = earlier.filter((it) => it.type === "refund").findLast((it) => it.payment === id);
     // If nothing is left, the ledger's failure says why.
-    return repeated?.amount ?? (refundable || amount);
+    return repeated?.amount_minor ?? (refundable || amount);
   }
 
   /** Has the ledger make a payment later, once or repeatedly. */
@@ -302,7 +311,7 @@ export class TransactionBuilder extends PlainBuilder {
     return this.labelled(label, async () => {
       if (!Array.isArray(entries)) throw new InvalidArgumentError("entries", "expected an array");
       const unit = await this.kanjo.prover.token(token, this.signal);
-      const converted = entries.map((it) => ({ ...it, amount: unit.amount(it.amount).units }));
+      const converted = entries.map(({ amount, ...it }) => ({ ...it, amount_minor: unit.amount(amount).units }));
       return { type: "import_entries", token: unit.id, wallet, entries: converted };
     });
   }
@@ -328,7 +337,7 @@ export class TransactionBuilder extends PlainBuilder {
       const { token, side, terms, height } = parseField("accruals", AccrualPage, page);
       const [due, common] = [dueAccruals(page), { token, side, counterparty, terms, height }];
       if (due.length === 0) throw new InvalidArgumentError("accruals", "no interest is due");
-      return due.map(({ wallet, amount }) => ({ type: "pay_interest", wallet, amount, ...common }));
+      return due.map(({ wallet, amount_minor }) => ({ type: "pay_interest", wallet, amount_minor, ...common }));
     });
   }
 
@@ -337,7 +346,7 @@ export class TransactionBuilder extends PlainBuilder {
     const { token, other, limit, settlementToken, mode, wallet = this.author.wallet, enabled = true, ...rest } = terms;
     return this.strict(rest, async () => {
       const [own, settlement_token] = [await this.money(token, limit), await this.tokenNumber(settlementToken)];
-      const terms = { enabled, limit: own.amount, settlement_token, wallet, mode };
+      const terms = { enabled, limit_minor: own.amount_minor, settlement_token, wallet, mode };
       return { type: "set_interbank_terms", token: own.token, other: await this.tokenNumber(other), terms };
     });
   }

@@ -147,7 +147,13 @@ export class Kanjo extends Reader {
   async submit(transaction: SignedTransaction, options?: Cancellable): Promise<Receipt> {
     if (!(transaction instanceof SignedTransaction))
       throw new InvalidArgumentError("transaction", "use SignedTransaction.fromJSON");
-    const outcome = this.#submitter.submit(transaction, signalOf(options));
+    const outcome = this.#submitter.submit(transaction, signalOf(options)).catch(async (error: unknown) => {
+      if (!(error instanceof FailedError && error.code === "external_id_taken")) throw error;
+      const original = (await this.transaction(error.receipt.id, options).catch(() => null))?.duplicate_of;
+      if (!original) throw error;
+      const message = `This is a duplicate of ${original}, which stands.`;
+      throw new FailedError(error.code, message, error.receipt, error.failedOperation, null, original);
+    });
     return transaction.body.operations.some(hasResult) ? this.#withResults(outcome, options) : outcome;
   }
 
@@ -176,11 +182,11 @@ export class Kanjo extends Reader {
     const unit = await this.token(token, options);
     const { balances } = await this.wallet(wallet, { ...options, fromToken: unit.id });
     const {
-      balance = 0n,
-      overdraft = 0n,
-      reserved = 0n,
-      available = 0n,
-      booked = 0n,
+      balance_minor: balance = 0n,
+      overdraft_minor: overdraft = 0n,
+      reserved_minor: reserved = 0n,
+      available_minor: available = 0n,
+      booked_minor: booked = 0n,
       frozen = null,
       freezes = [],
     } = balances.find((it) => it.token === unit.id) ?? {};
@@ -246,7 +252,7 @@ export class Kanjo extends Reader {
     const next = rules?.scheduled_policy;
     const fee = (next && next.from_ms <= Math.max(at.time_ms, Date.now()) ? next : rules)?.policy.fee;
     const isDue = fee && fee.receiver !== parseField("from", WalletId, from);
-    return token.units(isDue ? fee.flat + (units * BigInt(fee.basis_points)) / 10_000n : 0n);
+    return token.units(isDue ? fee.flat_minor + (units * BigInt(fee.basis_points)) / 10_000n : 0n);
   }
 
   /** Proves the `value` of a contract's storage slot, which is zero if it was never written. */

@@ -127,6 +127,11 @@ export class FailedError extends KanjoError {
     readonly failedOperation: number | null,
     /** Why a contract reverted, if the code is `reverted` and the node could be asked. */
     readonly revert: Revert | null = null,
+    /**
+     * The transaction, user or wallet that already has the external id, if the code is
+     * `external_id_taken` and the node could be asked. That original stands.
+     */
+    readonly duplicateOf: string | null = null,
   ) {
     super(code, message);
   }

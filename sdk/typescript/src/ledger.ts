@@ -355,20 +355,20 @@ export type ContractFeePolicy = "exempt" | "deduct" | "refuse";
 export const ContractFeePolicy: c.Codec<ContractFeePolicy> = c.union(["exempt", null], ["deduct", null], ["refuse", null]);
 
 /** The fee that the payer pays on top of the amount. */
-export type Fee = { flat: Amount; basis_points: number; receiver: WalletId; contracts?: ContractFeePolicy; treasury?: WalletId | null };
-export const Fee: c.Codec<Fee> = c.strict({ flat: Amount, basis_points: c.u16, receiver: WalletId, contracts: c.or(ContractFeePolicy, "refuse"), treasury: c.option(WalletId) });
+export type Fee = { flat_minor: Amount; basis_points: number; receiver: WalletId; contracts?: ContractFeePolicy; treasury?: WalletId | null };
+export const Fee: c.Codec<Fee> = c.strict({ flat_minor: Amount, basis_points: c.u16, receiver: WalletId, contracts: c.or(ContractFeePolicy, "refuse"), treasury: c.option(WalletId) });
 
 /** The limits of one wallet class. `None` means no limit. */
-export type ClassLimits = { max_balance?: Amount | null; max_payment?: Amount | null; max_day?: Amount | null };
-export const ClassLimits: c.Codec<ClassLimits> = c.strict({ max_balance: c.option(Amount), max_payment: c.option(Amount), max_day: c.option(Amount) });
+export type ClassLimits = { max_balance_minor?: Amount | null; max_payment_minor?: Amount | null; max_day_minor?: Amount | null };
+export const ClassLimits: c.Codec<ClassLimits> = c.strict({ max_balance_minor: c.option(Amount), max_payment_minor: c.option(Amount), max_day_minor: c.option(Amount) });
 
 /** The parts in which a later policy may be stricter than the charter, always after notice. */
 export type Amendments = "limits" | "controls" | "nothing";
 export const Amendments: c.Codec<Amendments> = c.union(["limits", null], ["controls", null], ["nothing", null]);
 
 /** The features and limits of a token. The default permits only issuing, redeeming and paying. */
-export type Policy = { supply_cap?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number; seizable?: boolean; limits_per_user?: boolean; max_interest_ppm?: number | null; amendments?: Amendments };
-export const Policy: c.Codec<Policy> = c.strict({ supply_cap: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false), max_interest_ppm: c.option(c.u32), amendments: c.or(Amendments, "limits") });
+export type Policy = { supply_cap_minor?: Amount | null; freezable?: boolean; reversal?: ReversalRule | null; fee?: Fee | null; allow_list?: boolean; credit?: boolean; floors?: boolean; classes?: ClassLimits[]; notice_ms?: number; seizable?: boolean; limits_per_user?: boolean; max_interest_ppm?: number | null; amendments?: Amendments };
+export const Policy: c.Codec<Policy> = c.strict({ supply_cap_minor: c.option(Amount), freezable: c.or(c.bool, false), reversal: c.option(ReversalRule), fee: c.option(Fee), allow_list: c.or(c.bool, false), credit: c.or(c.bool, false), floors: c.or(c.bool, false), classes: c.or(c.list(ClassLimits), []), notice_ms: c.or(c.u64, 0), seizable: c.or(c.bool, false), limits_per_user: c.or(c.bool, false), max_interest_ppm: c.option(c.u32), amendments: c.or(Amendments, "limits") });
 
 /** A set of permissions over a token or over another user. */
 export type Role = "issuer" | "freezer" | "reverser" | "approver" | "auditor" | "governor" | "guardian" | "accountant";
@@ -396,28 +396,28 @@ export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null],
 
 /** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
 export type Condition =
-  | { if: "balance_at_least"; wallet: WalletId; token: TokenId; amount: Amount }
-  | { if: "balance_at_most"; wallet: WalletId; token: TokenId; amount: Amount }
+  | { if: "balance_at_least"; wallet: WalletId; token: TokenId; amount_minor: Amount }
+  | { if: "balance_at_most"; wallet: WalletId; token: TokenId; amount_minor: Amount }
   | { if: "state_is"; wallet: WalletId; token: TokenId; state: Hash }
   | { if: "approved"; wallet: WalletId; token: TokenId }
   | { if: "not_before"; time_ms: number }
   | { if: "not_after"; time_ms: number }
   | { if: "row_is"; relation: RelationId; key: RowKey; hash: Hash }
   | { if: "relation_is"; relation: RelationId; hash: Hash }
-  | { if: "fee_at_most"; wallet: WalletId; token: TokenId; amount: Amount; max_fee: Amount }
+  | { if: "fee_at_most"; wallet: WalletId; token: TokenId; amount_minor: Amount; max_fee_minor: Amount }
   | { if: "user_is"; user: UserId; version: number }
   | { if: "unchanged"; table: Table; from: RowKey; to: RowKey; height: number }
   | { if: "policy_is"; token: TokenId; digest: Hash };
 export const Condition: c.Codec<Condition> = c.tagged("if",
-  ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
-  ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount })],
+  ["balance_at_least", c.strict({ wallet: WalletId, token: TokenId, amount_minor: Amount })],
+  ["balance_at_most", c.strict({ wallet: WalletId, token: TokenId, amount_minor: Amount })],
   ["state_is", c.strict({ wallet: WalletId, token: TokenId, state: Hash })],
   ["approved", c.strict({ wallet: WalletId, token: TokenId })],
   ["not_before", c.strict({ time_ms: c.u64 })],
   ["not_after", c.strict({ time_ms: c.u64 })],
   ["row_is", c.strict({ relation: RelationId, key: RowKey, hash: Hash })],
   ["relation_is", c.strict({ relation: RelationId, hash: Hash })],
-  ["fee_at_most", c.strict({ wallet: WalletId, token: TokenId, amount: Amount, max_fee: Amount })],
+  ["fee_at_most", c.strict({ wallet: WalletId, token: TokenId, amount_minor: Amount, max_fee_minor: Amount })],
   ["user_is", c.strict({ user: UserId, version: c.u64 })],
   ["unchanged", c.strict({ table: Table, from: RowKey, to: RowKey, height: c.u64 })],
   ["policy_is", c.strict({ token: TokenId, digest: Hash })]);
@@ -427,8 +427,8 @@ export type PendingId = string;
 export const PendingId: c.Codec<PendingId> = c.id("kjp");
 
 /** A payment inside a bundle. */
-export type Leg = { token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string };
-export const Leg: c.Codec<Leg> = c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") });
+export type Leg = { token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string };
+export const Leg: c.Codec<Leg> = c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") });
 
 /** The id of a bundle whose approvals are collected on the ledger. Text form `kjb1…`. */
 export type BundleId = string;
@@ -467,8 +467,8 @@ export type PaymentId = string;
 export const PaymentId: c.Codec<PaymentId> = c.paymentId;
 
 /** An amount of a payment, or of another reversible posting. */
-export type PaymentPart = { payment: PaymentId; amount?: Amount | null };
-export const PaymentPart: c.Codec<PaymentPart> = c.strict({ payment: PaymentId, amount: c.option(Amount) });
+export type PaymentPart = { payment: PaymentId; amount_minor?: Amount | null };
+export const PaymentPart: c.Codec<PaymentPart> = c.strict({ payment: PaymentId, amount_minor: c.option(Amount) });
 
 /** A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`. */
 export type Date = string;
@@ -483,42 +483,42 @@ export type Loss = { payment: PaymentId } | { claim: ClaimId };
 export const Loss: c.Codec<Loss> = c.union(["payment", PaymentId], ["claim", ClaimId]);
 
 /** A line of a closed trial balance: the accounts of one kind and category. */
-export type ClosingLine = { account: string; category: string; debit: Amount; credit: Amount };
-export const ClosingLine: c.Codec<ClosingLine> = c.strict({ account: c.string, category: c.string, debit: Amount, credit: Amount });
+export type ClosingLine = { account: string; category: string; debit_minor: Amount; credit_minor: Amount };
+export const ClosingLine: c.Codec<ClosingLine> = c.strict({ account: c.string, category: c.string, debit_minor: Amount, credit_minor: Amount });
 
 /** An administrative action, which requires a role. */
 export type AdminAction =
-  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
-  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "issue"; token: TokenId; to: WalletId; amount_minor: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount_minor: Amount }
   | { type: "freeze"; token: TokenId; target: FreezeTarget; direction: Direction; until_ms?: number | null }
   | { type: "unfreeze"; token: TokenId; target: FreezeTarget; freeze: ActionId }
-  | { type: "set_terms"; token: TokenId; wallet: WalletId; approved: boolean; class: number; credit: Amount; floor: Amount }
+  | { type: "set_terms"; token: TokenId; wallet: WalletId; approved: boolean; class: number; credit_minor: Amount; floor_minor: Amount }
   | { type: "reverse"; token: TokenId; payments: PaymentPart[]; trail?: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
   | { type: "set_policy"; token: TokenId; policy: Policy }
   | { type: "set_role"; token: TokenId; grant: Grant }
   | { type: "recover"; user: UserId; access: Access }
   | { type: "audit"; token: TokenId; height: number; header: Hash }
-  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; loss?: Loss | null; value_date?: Date | null }
+  | { type: "seize"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; loss?: Loss | null; value_date?: Date | null }
   | { type: "reinstate"; token: TokenId; payments: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
   | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash; lines: ClosingLine[] }
   | { type: "cancel_claim"; token: TokenId; claim: ClaimId }
-  | { type: "book"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; value_date?: Date | null };
+  | { type: "book"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; value_date?: Date | null };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
-  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
-  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount_minor: Amount })],
   ["freeze", c.strict({ token: TokenId, target: FreezeTarget, direction: Direction, until_ms: c.option(c.u64) })],
   ["unfreeze", c.strict({ token: TokenId, target: FreezeTarget, freeze: ActionId })],
-  ["set_terms", c.strict({ token: TokenId, wallet: WalletId, approved: c.bool, class: c.u8, credit: Amount, floor: Amount })],
+  ["set_terms", c.strict({ token: TokenId, wallet: WalletId, approved: c.bool, class: c.u8, credit_minor: Amount, floor_minor: Amount })],
   ["reverse", c.strict({ token: TokenId, payments: c.list(PaymentPart), trail: c.or(c.list(PaymentPart), []), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
   ["set_policy", c.strict({ token: TokenId, policy: Policy })],
   ["set_role", c.strict({ token: TokenId, grant: Grant })],
   ["recover", c.strict({ user: UserId, access: Access })],
   ["audit", c.strict({ token: TokenId, height: c.u64, header: Hash })],
-  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, loss: c.option(Loss), value_date: c.option(Date) })],
+  ["seize", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, loss: c.option(Loss), value_date: c.option(Date) })],
   ["reinstate", c.strict({ token: TokenId, payments: c.list(PaymentPart), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
   ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash, lines: c.list(ClosingLine) })],
   ["cancel_claim", c.strict({ token: TokenId, claim: ClaimId })],
-  ["book", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, value_date: c.option(Date) })]);
+  ["book", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, value_date: c.option(Date) })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };
@@ -529,12 +529,12 @@ export type ActionRequest = { action: AdminAction; reason: Reason; expires_ms: n
 export const ActionRequest: c.Codec<ActionRequest> = c.strict({ action: AdminAction, reason: Reason, expires_ms: c.u64 });
 
 /** An amount of a token. */
-export type TokenAmount = { token: TokenId; amount: Amount };
-export const TokenAmount: c.Codec<TokenAmount> = c.struct({ token: TokenId, amount: Amount });
+export type TokenAmount = { token: TokenId; amount_minor: Amount };
+export const TokenAmount: c.Codec<TokenAmount> = c.struct({ token: TokenId, amount_minor: Amount });
 
 /** The supply of a token after a block that changed it. */
-export type SupplyChange = { token: TokenId; issued: Amount; redeemed: Amount };
-export const SupplyChange: c.Codec<SupplyChange> = c.struct({ token: TokenId, issued: Amount, redeemed: Amount });
+export type SupplyChange = { token: TokenId; issued_minor: Amount; redeemed_minor: Amount };
+export const SupplyChange: c.Codec<SupplyChange> = c.struct({ token: TokenId, issued_minor: Amount, redeemed_minor: Amount });
 
 /** The block of one sub-chain at one height. */
 export type SubBlock = { first_partition: number; last_partition: number; parents: Hash[]; transactions: number; transactions_root: Hash };
@@ -561,12 +561,12 @@ export type Receipt = { id: TransactionId; transaction: Hash; result: ResultCode
 export const Receipt: c.Codec<Receipt> = c.struct({ id: TransactionId, transaction: Hash, result: ResultCode, failed_operation: c.option(c.u32), rows_root: Hash, rows: c.u32 });
 
 /** The optional amounts of a wallet state besides its balance. Omitted if all are zero. */
-export type StateExtra = { reserved: Amount; overdraft: Amount; claims: Amount; day: number; paid_today: Amount };
-export const StateExtra: c.Codec<StateExtra> = c.struct({ reserved: Amount, overdraft: Amount, claims: Amount, day: c.u32, paid_today: Amount });
+export type StateExtra = { reserved_minor: Amount; overdraft_minor: Amount; claims_minor: Amount; day: number; paid_today_minor: Amount };
+export const StateExtra: c.Codec<StateExtra> = c.struct({ reserved_minor: Amount, overdraft_minor: Amount, claims_minor: Amount, day: c.u32, paid_today_minor: Amount });
 
 /** A version of a wallet's balance in one token. */
-export type WalletStateRecord = { wallet: WalletId; token: TokenId; version: number; balance: Amount; extra: StateExtra | null; previous: Hash; transaction: Hash; wallet_record: Hash; journal: Hash };
-export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: WalletId, token: TokenId, version: c.u64, balance: Amount, extra: c.option(StateExtra), previous: Hash, transaction: Hash, wallet_record: Hash, journal: Hash });
+export type WalletStateRecord = { wallet: WalletId; token: TokenId; version: number; balance_minor: Amount; extra: StateExtra | null; previous: Hash; transaction: Hash; wallet_record: Hash; journal: Hash };
+export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: WalletId, token: TokenId, version: c.u64, balance_minor: Amount, extra: c.option(StateExtra), previous: Hash, transaction: Hash, wallet_record: Hash, journal: Hash });
 
 /** The rule by which money moved. */
 export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement" | "booking";
@@ -613,8 +613,8 @@ export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: S
 export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", AccruedPeriod]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
-export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount: Amount; reference: string; item: Item | null; value_date: Date | null };
-export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount: Amount, reference: c.string, item: c.option(Item), value_date: c.option(Date) });
+export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount_minor: Amount; reference: string; item: Item | null; value_date: Date | null };
+export const Posting: c.Codec<Posting> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: Account, to: Account, amount_minor: Amount, reference: c.string, item: c.option(Item), value_date: c.option(Date) });
 
 /** A posting with its number in its transaction. */
 export type NumberedPosting = { number: number; posting: Posting };
@@ -898,21 +898,21 @@ export const Payee: c.Codec<Payee> = c.union(["user", UserId], ["wallet", Wallet
 export type ZoneOperation =
   | { type: "allow"; client: ClientId; token: TokenId; allowed: boolean }
   | { type: "bind"; client: ClientId; token: TokenId; home: WalletId }
-  | { type: "charge"; client: ClientId; token: TokenId; owner: UserId; amount: Amount }
-  | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount?: Amount | null }
+  | { type: "charge"; client: ClientId; token: TokenId; owner: UserId; amount_minor: Amount }
+  | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount_minor?: Amount | null }
   | { type: "sync"; client: ClientId; bindings: BindingId[] }
   | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
-  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount: Amount; max_fee?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
+  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount_minor: Amount; max_fee_minor?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
   | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId }
   | { type: "allow_contracts"; client: ClientId; token: TokenId; custodian: WalletId; contracts_max: number };
 export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["allow", c.strict({ client: ClientId, token: TokenId, allowed: c.bool })],
   ["bind", c.strict({ client: ClientId, token: TokenId, home: WalletId })],
-  ["charge", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: Amount })],
-  ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount: c.option(Amount) })],
+  ["charge", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount_minor: Amount })],
+  ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount_minor: c.option(Amount) })],
   ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
   ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
-  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount: Amount, max_fee: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
+  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount_minor: Amount, max_fee_minor: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
   ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })],
   ["allow_contracts", c.strict({ client: ClientId, token: TokenId, custodian: WalletId, contracts_max: c.u32 })]);
 
@@ -933,8 +933,8 @@ export type BridgeSigners = { addresses: Address[]; threshold: number };
 export const BridgeSigners: c.Codec<BridgeSigners> = c.strict({ addresses: c.list(Address), threshold: c.u8 });
 
 /** The limits of one token on one bridge. */
-export type BridgeLimits = { daily: Amount; minimum?: Amount };
-export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily: Amount, minimum: c.or(Amount, "0") });
+export type BridgeLimits = { daily_minor: Amount; minimum_minor?: Amount };
+export const BridgeLimits: c.Codec<BridgeLimits> = c.strict({ daily_minor: Amount, minimum_minor: c.or(Amount, "0") });
 
 /** A final block of a foreign chain. */
 export type ForeignBlock = { number: number; hash: Hash; state_root: Hash; time_s: number };
@@ -946,64 +946,64 @@ export type BridgeOperation =
   | { type: "set_signers"; bridge: BridgeId; signers: BridgeSigners }
   | { type: "allow"; bridge: BridgeId; token: TokenId; limits: BridgeLimits }
   | { type: "list_guest"; bridge: BridgeId; contract: Address; symbol: string; name: string; decimals: number; limits: BridgeLimits; policy: Policy; grants?: Grant[] }
-  | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount: Amount; timeout_s: number }
+  | { type: "send"; bridge: BridgeId; token: TokenId; from: WalletId; to: Address; amount_minor: Amount; timeout_s: number }
   | { type: "relay"; bridge: BridgeId; batch: string; signatures: string }
   | { type: "halt"; bridge: BridgeId }
   | { type: "rewind"; bridge: BridgeId; received: number; finished: number }
   | { type: "resume"; bridge: BridgeId; head: ForeignBlock }
-  | { type: "cover"; bridge: BridgeId; token: TokenId; from: WalletId; amount: Amount }
+  | { type: "cover"; bridge: BridgeId; token: TokenId; from: WalletId; amount_minor: Amount }
   | { type: "claim"; bridge: BridgeId; sequence: number };
 export const BridgeOperation: c.Codec<BridgeOperation> = c.tagged("type",
   ["register", c.strict({ name: c.string, chain_id: c.u64, contract: Address, signers: BridgeSigners })],
   ["set_signers", c.strict({ bridge: BridgeId, signers: BridgeSigners })],
   ["allow", c.strict({ bridge: BridgeId, token: TokenId, limits: BridgeLimits })],
   ["list_guest", c.strict({ bridge: BridgeId, contract: Address, symbol: c.string, name: c.string, decimals: c.u8, limits: BridgeLimits, policy: Policy, grants: c.or(c.list(Grant), []) })],
-  ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount: Amount, timeout_s: c.u32 })],
+  ["send", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, to: Address, amount_minor: Amount, timeout_s: c.u32 })],
   ["relay", c.strict({ bridge: BridgeId, batch: c.bytes, signatures: c.bytes })],
   ["halt", c.strict({ bridge: BridgeId })],
   ["rewind", c.strict({ bridge: BridgeId, received: c.u64, finished: c.u64 })],
   ["resume", c.strict({ bridge: BridgeId, head: ForeignBlock })],
-  ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount: Amount })],
+  ["cover", c.strict({ bridge: BridgeId, token: TokenId, from: WalletId, amount_minor: Amount })],
   ["claim", c.strict({ bridge: BridgeId, sequence: c.u64 })]);
 
 /** How much of a split one payee receives. */
-export type Portion = { amount: Amount } | { share: { numerator: number; denominator: number } } | "remainder";
-export const Portion: c.Codec<Portion> = c.union(["amount", Amount], ["share", c.strict({ numerator: c.u32, denominator: c.u32 })], ["remainder", null]);
+export type Portion = { amount_minor: Amount } | { share: { numerator: number; denominator: number } } | "remainder";
+export const Portion: c.Codec<Portion> = c.union(["amount_minor", Amount], ["share", c.strict({ numerator: c.u32, denominator: c.u32 })], ["remainder", null]);
 
 /** A payee of a split. */
 export type SplitPart = { to: WalletId; portion: Portion };
 export const SplitPart: c.Codec<SplitPart> = c.strict({ to: WalletId, portion: Portion });
 
 /** An entry of a wallet in the ledger from which it is moved in. */
-export type ImportedEntry = { date: Date; side: Side; amount: Amount; reference?: string };
-export const ImportedEntry: c.Codec<ImportedEntry> = c.strict({ date: Date, side: Side, amount: Amount, reference: c.or(c.string, "") });
+export type ImportedEntry = { date: Date; side: Side; amount_minor: Amount; reference?: string };
+export const ImportedEntry: c.Codec<ImportedEntry> = c.strict({ date: Date, side: Side, amount_minor: Amount, reference: c.or(c.string, "") });
 
 /** How one bank pays what it owes another. */
 export type SettlementMode = "immediate" | "netting" | { confidential: NettingId };
 export const SettlementMode: c.Codec<SettlementMode> = c.union(["immediate", null], ["netting", null], ["confidential", NettingId]);
 
 /** What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode. */
-export type InterbankTerms = { enabled: boolean; limit: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
-export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
+export type InterbankTerms = { enabled: boolean; limit_minor: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
+export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit_minor: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
 
 /** One operation of a transaction. */
 export type Operation =
   | { type: "create_user"; access: Access; number: bigint }
   | { type: "create_wallet"; owner: UserId; number: bigint }
   | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy: Policy; grants?: Grant[] }
-  | { type: "issue"; token: TokenId; to: WalletId; amount: Amount }
-  | { type: "redeem"; token: TokenId; from: WalletId; amount: Amount }
-  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "issue"; token: TokenId; to: WalletId; amount_minor: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount_minor: Amount }
+  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string }
   | { type: "rotate_keys"; user: UserId; access: Access }
   | { type: "parties"; users: UserId[] }
   | { type: "require"; condition: Condition }
-  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance?: Amount }
-  | { type: "post"; pending: PendingId; amount?: Amount | null; keep_rest?: boolean }
+  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance_minor?: Amount }
+  | { type: "post"; pending: PendingId; amount_minor?: Amount | null; keep_rest?: boolean }
   | { type: "void"; pending: PendingId }
   | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
   | { type: "agree_bundle"; bundle: BundleId }
   | { type: "decline_bundle"; bundle: BundleId }
-  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
+  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
   | { type: "cancel_schedule"; schedule: ScheduleId }
   | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
   | { type: "erase_attribute"; user: UserId; name: string }
@@ -1013,7 +1013,7 @@ export type Operation =
   | { type: "reject_action"; action: ActionId }
   | { type: "finish_action"; action: ActionId }
   | { type: "settle_claim"; claim: ClaimId }
-  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount: Amount; height: number }
+  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount_minor: Amount; height: number }
   | { type: "expire_pending"; pending: PendingId }
   | { type: "run_schedule"; schedule: ScheduleId; version: number }
   | { type: "change_membership"; change: MembershipChange }
@@ -1021,13 +1021,13 @@ export type Operation =
   | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
   | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
   | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
-  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount: Amount }
-  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount: Amount; proof: string }
+  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount_minor: Amount }
+  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount_minor: Amount; proof: string }
   | { type: "open_netting_round"; netting: NettingId; member: number }
   | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
   | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
   | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
-  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount?: Amount | null }
+  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount_minor?: Amount | null }
   | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
   | { type: "suspend_user"; user: UserId; reason: Reason }
   | { type: "resume_user"; user: UserId; reason: Reason }
@@ -1037,7 +1037,7 @@ export type Operation =
   | { type: "stage"; step: StagingStep }
   | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
   | { type: "close_wallet"; wallet: WalletId }
-  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; reference?: string; evidence: string }
+  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string; evidence: string }
   | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
   | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
   | { type: "relay_packets"; client: ClientId; evidence: string }
@@ -1047,13 +1047,13 @@ export type Operation =
   | { type: "bridge"; operation: BridgeOperation }
   | { type: "revoke_authority"; user: UserId }
   | { type: "wind_down_netting"; netting: NettingId }
-  | { type: "close_netting_account"; netting: NettingId; member: number; amount: Amount; blinding?: Hash | null }
-  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount: Amount }
-  | { type: "decrease_hold"; pending: PendingId; amount: Amount }
+  | { type: "close_netting_account"; netting: NettingId; member: number; amount_minor: Amount; blinding?: Hash | null }
+  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount_minor: Amount }
+  | { type: "decrease_hold"; pending: PendingId; amount_minor: Amount }
   | { type: "extend_hold"; pending: PendingId; expires_ms: number }
-  | { type: "split"; token: TokenId; from: WalletId; amount?: Amount | null; parts: SplitPart[]; reference?: string }
-  | { type: "request_payment"; token: TokenId; to: WalletId; amount: Amount; expires_ms: number; reference?: string }
-  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount: Amount }
+  | { type: "split"; token: TokenId; from: WalletId; amount_minor?: Amount | null; parts: SplitPart[]; reference?: string }
+  | { type: "request_payment"; token: TokenId; to: WalletId; amount_minor: Amount; expires_ms: number; reference?: string }
+  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount }
   | { type: "cancel_request"; request: PaymentRequestId }
   | { type: "expire_request"; request: PaymentRequestId }
   | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
@@ -1062,26 +1062,26 @@ export type Operation =
   | { type: "value_date"; date: Date }
   | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[]; import?: number }
   | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
-  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount: Amount; reference?: string }
+  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount_minor: Amount; reference?: string }
   | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
-  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled: Amount };
+  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
   ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: Policy, grants: c.or(c.list(Grant), []) })],
-  ["issue", c.strict({ token: TokenId, to: WalletId, amount: Amount })],
-  ["redeem", c.strict({ token: TokenId, from: WalletId, amount: Amount })],
-  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount_minor: Amount })],
+  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") })],
   ["rotate_keys", c.strict({ user: UserId, access: Access })],
   ["parties", c.strict({ users: c.list(UserId) })],
   ["require", c.strict({ condition: Condition })],
-  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance: c.or(Amount, "0") })],
-  ["post", c.strict({ pending: PendingId, amount: c.option(Amount), keep_rest: c.or(c.bool, false) })],
+  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance_minor: c.or(Amount, "0") })],
+  ["post", c.strict({ pending: PendingId, amount_minor: c.option(Amount), keep_rest: c.or(c.bool, false) })],
   ["void", c.strict({ pending: PendingId })],
   ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
   ["agree_bundle", c.strict({ bundle: BundleId })],
   ["decline_bundle", c.strict({ bundle: BundleId })],
-  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
+  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
   ["cancel_schedule", c.strict({ schedule: ScheduleId })],
   ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
   ["erase_attribute", c.strict({ user: UserId, name: c.string })],
@@ -1091,7 +1091,7 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["reject_action", c.strict({ action: ActionId })],
   ["finish_action", c.strict({ action: ActionId })],
   ["settle_claim", c.strict({ claim: ClaimId })],
-  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount: Amount, height: c.u64 })],
+  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount_minor: Amount, height: c.u64 })],
   ["expire_pending", c.strict({ pending: PendingId })],
   ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
   ["change_membership", c.strict({ change: MembershipChange })],
@@ -1099,13 +1099,13 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
   ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
   ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
-  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount: Amount })],
-  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount: Amount, proof: c.bytes })],
+  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount_minor: Amount })],
+  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount_minor: Amount, proof: c.bytes })],
   ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
   ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
   ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
   ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
-  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount: c.option(Amount) })],
+  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount_minor: c.option(Amount) })],
   ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
   ["suspend_user", c.strict({ user: UserId, reason: Reason })],
   ["resume_user", c.strict({ user: UserId, reason: Reason })],
@@ -1115,7 +1115,7 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["stage", c.strict({ step: StagingStep })],
   ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
   ["close_wallet", c.strict({ wallet: WalletId })],
-  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
+  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
   ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
   ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
   ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
@@ -1125,13 +1125,13 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["bridge", c.strict({ operation: BridgeOperation })],
   ["revoke_authority", c.strict({ user: UserId })],
   ["wind_down_netting", c.strict({ netting: NettingId })],
-  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount: Amount, blinding: c.option(Hash) })],
-  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount: Amount })],
-  ["decrease_hold", c.strict({ pending: PendingId, amount: Amount })],
+  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount_minor: Amount, blinding: c.option(Hash) })],
+  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount_minor: Amount })],
+  ["decrease_hold", c.strict({ pending: PendingId, amount_minor: Amount })],
   ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
-  ["split", c.strict({ token: TokenId, from: WalletId, amount: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
-  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
-  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount: Amount })],
+  ["split", c.strict({ token: TokenId, from: WalletId, amount_minor: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
+  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
+  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount })],
   ["cancel_request", c.strict({ request: PaymentRequestId })],
   ["expire_request", c.strict({ request: PaymentRequestId })],
   ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
@@ -1140,9 +1140,9 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["value_date", c.strict({ date: Date })],
   ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry), import: c.or(c.u64, 0) })],
   ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
-  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount: Amount, reference: c.or(c.string, "") })],
+  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") })],
   ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
-  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled: Amount })]);
+  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1173,12 +1173,12 @@ export type ScheduledPolicy = { policy: Policy; from_ms: number };
 export const ScheduledPolicy: c.Codec<ScheduledPolicy> = c.struct({ policy: Policy, from_ms: c.u64 });
 
 /** The policies of a token. A token with the default charter has none. */
-export type TokenRules = { charter: Policy; policy: Policy; scheduled_policy: ScheduledPolicy | null; credit: Amount; credit_peak: Amount };
-export const TokenRules: c.Codec<TokenRules> = c.struct({ charter: Policy, policy: Policy, scheduled_policy: c.option(ScheduledPolicy), credit: Amount, credit_peak: Amount });
+export type TokenRules = { charter: Policy; policy: Policy; scheduled_policy: ScheduledPolicy | null; credit_minor: Amount; credit_peak_minor: Amount };
+export const TokenRules: c.Codec<TokenRules> = c.struct({ charter: Policy, policy: Policy, scheduled_policy: c.option(ScheduledPolicy), credit_minor: Amount, credit_peak_minor: Amount });
 
 /** A version of a token. */
-export type TokenRecord = { id: TokenId; version: number; symbol: string; name: string; decimals: number; issuer: UserId; issued: Amount; redeemed: Amount; rules: TokenRules | null; previous: Hash; transaction: Hash; issuer_record: Hash };
-export const TokenRecord: c.Codec<TokenRecord> = c.struct({ id: TokenId, version: c.u64, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, rules: c.option(TokenRules), previous: Hash, transaction: Hash, issuer_record: Hash });
+export type TokenRecord = { id: TokenId; version: number; symbol: string; name: string; decimals: number; issuer: UserId; issued_minor: Amount; redeemed_minor: Amount; rules: TokenRules | null; previous: Hash; transaction: Hash; issuer_record: Hash };
+export const TokenRecord: c.Codec<TokenRecord> = c.struct({ id: TokenId, version: c.u64, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued_minor: Amount, redeemed_minor: Amount, rules: c.option(TokenRules), previous: Hash, transaction: Hash, issuer_record: Hash });
 
 /** Version and hash links of a record. */
 export type Links = { version: number; previous: Hash; transaction: Hash };
@@ -1189,8 +1189,8 @@ export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
 export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
 
 /** A hold: money that is set aside for a later payment. */
-export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount: Amount; fee: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance: Amount; captured: Amount; fee_paid: Amount; counted: Amount; counted_ms: number; changes: number; disputed: boolean; taken: Amount };
-export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount: Amount, fee: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus, tolerance: Amount, captured: Amount, fee_paid: Amount, counted: Amount, counted_ms: c.u64, changes: c.u8, disputed: c.bool, taken: Amount });
+export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; fee_minor: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance_minor: Amount; captured_minor: Amount; fee_paid_minor: Amount; counted_minor: Amount; counted_ms: number; changes: number; disputed: boolean; taken_minor: Amount };
+export const PendingRecord: c.Codec<PendingRecord> = c.struct({ id: PendingId, links: Links, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, fee_minor: Amount, created_ms: c.u64, expires_ms: c.u64, agent: c.option(UserId), chain: PendingId, members: c.list(PendingId), reference: c.string, status: PendingStatus, tolerance_minor: Amount, captured_minor: Amount, fee_paid_minor: Amount, counted_minor: Amount, counted_ms: c.u64, changes: c.u8, disputed: c.bool, taken_minor: Amount });
 
 /** A party to an on-ledger bundle. */
 export type BundleParty = { user: UserId; agreed: boolean };
@@ -1213,8 +1213,8 @@ export type ScheduleStatus = "active" | "ended" | "stopped" | "cancelled" | "wai
 export const ScheduleStatus: c.Codec<ScheduleStatus> = c.union(["active", null], ["ended", null], ["stopped", null], ["cancelled", null], ["waiting", null]);
 
 /** A one-off or recurring scheduled payment. */
-export type ScheduleRecord = { id: ScheduleId; links: Links; payer: UserId; token: TokenId; from: WalletId; to: WalletId; amount: Amount; first_ms: number; every: Recurrence | null; times: number | null; on_insufficient_funds: OnInsufficientFunds; reference: string; date: number; tries: number; failures: number; next_ms: number; paid: number; last_attempt: ScheduleAttempt | null; status: ScheduleStatus };
-export const ScheduleRecord: c.Codec<ScheduleRecord> = c.struct({ id: ScheduleId, links: Links, payer: UserId, token: TokenId, from: WalletId, to: WalletId, amount: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.string, date: c.u32, tries: c.u8, failures: c.u8, next_ms: c.u64, paid: c.u32, last_attempt: c.option(ScheduleAttempt), status: ScheduleStatus });
+export type ScheduleRecord = { id: ScheduleId; links: Links; payer: UserId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; first_ms: number; every: Recurrence | null; times: number | null; on_insufficient_funds: OnInsufficientFunds; reference: string; date: number; tries: number; failures: number; next_ms: number; paid: number; last_attempt: ScheduleAttempt | null; status: ScheduleStatus };
+export const ScheduleRecord: c.Codec<ScheduleRecord> = c.struct({ id: ScheduleId, links: Links, payer: UserId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.string, date: c.u32, tries: c.u8, failures: c.u8, next_ms: c.u64, paid: c.u32, last_attempt: c.option(ScheduleAttempt), status: ScheduleStatus });
 
 /** The object that a role applies to. */
 export type Scope = { token: TokenId } | { user: UserId };
@@ -1233,8 +1233,8 @@ export type ActionRecord = { id: ActionId; links: Links; action: AdminAction; re
 export const ActionRecord: c.Codec<ActionRecord> = c.struct({ id: ActionId, links: Links, action: AdminAction, reason: Reason, maker: UserId, approved_by: c.list(UserId), rejected_by: c.option(UserId), expires_ms: c.u64, authority: Hash, token_record: Hash, replaces: Hash, status: ActionStatus });
 
 /** The terms that the approver set for a wallet in one token. */
-export type TermsRecord = { wallet: WalletId; token: TokenId; links: Links; approved: boolean; class: number; credit: Amount; floor: Amount; action: ActionId };
-export const TermsRecord: c.Codec<TermsRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, approved: c.bool, class: c.u8, credit: Amount, floor: Amount, action: ActionId });
+export type TermsRecord = { wallet: WalletId; token: TokenId; links: Links; approved: boolean; class: number; credit_minor: Amount; floor_minor: Amount; action: ActionId };
+export const TermsRecord: c.Codec<TermsRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, approved: c.bool, class: c.u8, credit_minor: Amount, floor_minor: Amount, action: ActionId });
 
 /** One freeze. It ends only when it is lifted or expires. */
 export type Freeze = { action: ActionId; direction: Direction; until_ms: number | null };
@@ -1245,16 +1245,16 @@ export type FreezeRecord = { token: TokenId; target: FreezeTarget; links: Links;
 export const FreezeRecord: c.Codec<FreezeRecord> = c.struct({ token: TokenId, target: FreezeTarget, links: Links, freezes: c.list(Freeze), action: ActionId });
 
 /** The effect on one wallet of reversing one transaction. */
-export type ReversalMove = { wallet: WalletId; taken: Amount; given: Amount };
-export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, taken: Amount, given: Amount });
+export type ReversalMove = { wallet: WalletId; taken_minor: Amount; given_minor: Amount };
+export const ReversalMove: c.Codec<ReversalMove> = c.struct({ wallet: WalletId, taken_minor: Amount, given_minor: Amount });
 
 /** The link from a transaction to the action that reversed payments of it in one token, for proofs. No rule reads it: what has gone back of a payment is in its `RefundRecord`. */
 export type ReversalRecord = { original: TransactionId; token: TokenId; links: Links; original_record: Hash; token_record: Hash; action: ActionId; moves: ReversalMove[] };
 export const ReversalRecord: c.Codec<ReversalRecord> = c.struct({ original: TransactionId, token: TokenId, links: Links, original_record: Hash, token_record: Hash, action: ActionId, moves: c.list(ReversalMove) });
 
 /** A debt that a wallet owes after a reversal. */
-export type ClaimRecord = { id: ClaimId; links: Links; token: TokenId; debtor: WalletId; creditor: WalletId; amount: Amount; paid: Amount; action: ActionId; cancelled: Amount; payment: PaymentId | null };
-export const ClaimRecord: c.Codec<ClaimRecord> = c.struct({ id: ClaimId, links: Links, token: TokenId, debtor: WalletId, creditor: WalletId, amount: Amount, paid: Amount, action: ActionId, cancelled: Amount, payment: c.option(PaymentId) });
+export type ClaimRecord = { id: ClaimId; links: Links; token: TokenId; debtor: WalletId; creditor: WalletId; amount_minor: Amount; paid_minor: Amount; action: ActionId; cancelled_minor: Amount; payment: PaymentId | null };
+export const ClaimRecord: c.Codec<ClaimRecord> = c.struct({ id: ClaimId, links: Links, token: TokenId, debtor: WalletId, creditor: WalletId, amount_minor: Amount, paid_minor: Amount, action: ActionId, cancelled_minor: Amount, payment: c.option(PaymentId) });
 
 /** A salted commitment to a personal attribute of a user. The attribute itself is stored off the ledger. */
 export type AttributeRecord = { user: UserId; name: string; links: Links; commitment: Hash; custodian: UserId; erased_ms: number | null };
@@ -1309,8 +1309,8 @@ export type RowRecord = { relation: RelationId; key: RowKey; links: Links; write
 export const RowRecord: c.Codec<RowRecord> = c.struct({ relation: RelationId, key: RowKey, links: Links, writer: UserId, values: c.option(c.list(Value)), references: c.list(Hash), origin: RowOrigin });
 
 /** A netting and its latest round. */
-export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash; excluded: number[]; wound_down_ms: number | null };
-export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash, excluded: c.list(c.u16), wound_down_ms: c.option(c.u64) });
+export type NettingRecord = { id: NettingId; links: Links; token: TokenId; roster: Hash; context: Hash; members: number; timeouts: NettingTimeouts; held_minor: Amount; round: number; opened_ms: number; message_counts: number[]; settled: number; settlement: Hash; excluded: number[]; wound_down_ms: number | null };
+export const NettingRecord: c.Codec<NettingRecord> = c.struct({ id: NettingId, links: Links, token: TokenId, roster: Hash, context: Hash, members: c.u16, timeouts: NettingTimeouts, held_minor: Amount, round: c.u64, opened_ms: c.u64, message_counts: c.list(c.u8), settled: c.u64, settlement: Hash, excluded: c.list(c.u16), wound_down_ms: c.option(c.u64) });
 
 /** A hidden amount: a Pedersen commitment on ristretto255. JSON form: 64 hexadecimal digits. */
 export type Commitment = string;
@@ -1329,8 +1329,8 @@ export type NettingAccount = { netting: NettingId; number: number; links: Links;
 export const NettingAccount: c.Codec<NettingAccount> = c.struct({ netting: NettingId, number: c.u16, links: Links, member: NettingMember, balance: Commitment, settled_obligations: c.list(SettledObligations), wallet: WalletId, opening: EncryptedOpening });
 
 /** A cap on a wallet's net outflow through the netting of queued payments, cumulative since it was set. */
-export type NettingLimit = { token: TokenId; from: WalletId; to: WalletId | null; links: Links; max_amount: Amount | null; remaining: Amount };
-export const NettingLimit: c.Codec<NettingLimit> = c.struct({ token: TokenId, from: WalletId, to: c.option(WalletId), links: Links, max_amount: c.option(Amount), remaining: Amount });
+export type NettingLimit = { token: TokenId; from: WalletId; to: WalletId | null; links: Links; max_amount_minor: Amount | null; remaining_minor: Amount };
+export const NettingLimit: c.Codec<NettingLimit> = c.struct({ token: TokenId, from: WalletId, to: c.option(WalletId), links: Links, max_amount_minor: c.option(Amount), remaining_minor: Amount });
 
 /** One amount for each `Resource`: either limits or usage. */
 export type Quotas = { users: number; wallets: number; tokens: number; attributes: number; schedules: number; pending_payments: number; bundles: number; proposals: number; relations: number; storage_bytes: number; log_bytes: number };
@@ -1361,8 +1361,8 @@ export type ExternalIdRecord = { namespace: UserId; external_id: string; links: 
 export const ExternalIdRecord: c.Codec<ExternalIdRecord> = c.struct({ namespace: UserId, external_id: c.string, links: Links, subject: LabelSubject });
 
 /** All that has gone back of one payment, or of another posting such as a fee. One of which nothing ever went back has no such record. */
-export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid: Amount; refunded: Amount; reversed: Amount; seized: Amount; unrecovered: Amount; claims: ClaimId[] };
-export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid: Amount, refunded: Amount, reversed: Amount, seized: Amount, unrecovered: Amount, claims: c.list(ClaimId) });
+export type RefundRecord = { payment: PaymentId; links: Links; token: TokenId; payer: WalletId; payee: WalletId; paid_minor: Amount; refunded_minor: Amount; reversed_minor: Amount; seized_minor: Amount; unrecovered_minor: Amount; claims: ClaimId[] };
+export const RefundRecord: c.Codec<RefundRecord> = c.struct({ payment: PaymentId, links: Links, token: TokenId, payer: WalletId, payee: WalletId, paid_minor: Amount, refunded_minor: Amount, reversed_minor: Amount, seized_minor: Amount, unrecovered_minor: Amount, claims: c.list(ClaimId) });
 
 /** The closure of a wallet. A wallet that was never closed has no such record. */
 export type ClosureRecord = { wallet: WalletId; links: Links; closed: boolean; since_ms: number };
@@ -1401,8 +1401,8 @@ export type ZonePermitRecord = { client: ClientId; token: TokenId; links: Links;
 export const ZonePermitRecord: c.Codec<ZonePermitRecord> = c.struct({ client: ClientId, token: TokenId, links: Links, allowed: c.bool, custodian: c.option(WalletId), contracts: c.u32, contracts_max: c.u32 });
 
 /** All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall. */
-export type ZoneTotals = { put_in: Amount; taken_out: Amount };
-export const ZoneTotals: c.Codec<ZoneTotals> = c.struct({ put_in: Amount, taken_out: Amount });
+export type ZoneTotals = { put_in_minor: Amount; taken_out_minor: Amount };
+export const ZoneTotals: c.Codec<ZoneTotals> = c.struct({ put_in_minor: Amount, taken_out_minor: Amount });
 
 /** How far a business zone is informed of a binding's latest change. */
 export type SyncStatus = { due: number } | { sent: number } | "synced";
@@ -1417,8 +1417,8 @@ export type MirrorTokenRecord = { token: TokenId; links: Links; client: ClientId
 export const MirrorTokenRecord: c.Codec<MirrorTokenRecord> = c.struct({ token: TokenId, links: Links, client: ClientId, origin: TokenId, wallets: c.u32, wallets_max: c.u32 });
 
 /** What a business zone knows of one binding. */
-export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number; totals: ZoneTotals; shortfall: Amount; is_bound: boolean };
-export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall: Amount, is_bound: c.bool });
+export type MirrorBalance = { token: TokenId; origin: TokenId; sequence: number; totals: ZoneTotals; shortfall_minor: Amount; is_bound: boolean };
+export const MirrorBalance: c.Codec<MirrorBalance> = c.struct({ token: TokenId, origin: TokenId, sequence: c.u64, totals: ZoneTotals, shortfall_minor: Amount, is_bound: c.bool });
 
 /** A mirror user. A row of the business zone. */
 export type MirrorRecord = { user: UserId; links: Links; client: ClientId; owner: UserId; wallet: WalletId; suspended: boolean; balances: MirrorBalance[]; revocations: number };
@@ -1465,24 +1465,24 @@ export type BridgeRecord = { id: BridgeId; links: Links; name: string; chain_id:
 export const BridgeRecord: c.Codec<BridgeRecord> = c.struct({ id: BridgeId, links: Links, name: c.string, chain_id: c.u64, contract: Address, escrow: WalletId, signers: BridgeSigners, head: c.option(ForeignBlock), counters: BridgeCounters, guests: c.list(TokenId), epoch: c.u64, halt: c.option(BridgeHalt) });
 
 /** The used part of a token bucket that refills by its daily limit per day. */
-export type BridgeUsage = { used: Amount; at_ms: number };
-export const BridgeUsage: c.Codec<BridgeUsage> = c.struct({ used: Amount, at_ms: c.u64 });
+export type BridgeUsage = { used_minor: Amount; at_ms: number };
+export const BridgeUsage: c.Codec<BridgeUsage> = c.struct({ used_minor: Amount, at_ms: c.u64 });
 
 /** A deposit that the ledger has paid and a fork has erased. If the new branch repeats it, it is not paid again. */
 export type ErasedDeposit = { hash: Hash; timeout_s: number };
 export const ErasedDeposit: c.Codec<ErasedDeposit> = c.struct({ hash: Hash, timeout_s: c.u64 });
 
 /** A token that may cross a bridge. */
-export type BridgeTokenRecord = { bridge: BridgeId; token: TokenId; links: Links; guest: Address | null; limits: BridgeLimits; outbound: BridgeUsage; inbound: BridgeUsage; in_flight: Amount; unclaimed: Amount; shortfall: Amount; erased: ErasedDeposit[] };
-export const BridgeTokenRecord: c.Codec<BridgeTokenRecord> = c.struct({ bridge: BridgeId, token: TokenId, links: Links, guest: c.option(Address), limits: BridgeLimits, outbound: BridgeUsage, inbound: BridgeUsage, in_flight: Amount, unclaimed: Amount, shortfall: Amount, erased: c.list(ErasedDeposit) });
+export type BridgeTokenRecord = { bridge: BridgeId; token: TokenId; links: Links; guest: Address | null; limits: BridgeLimits; outbound: BridgeUsage; inbound: BridgeUsage; in_flight_minor: Amount; unclaimed_minor: Amount; shortfall_minor: Amount; erased: ErasedDeposit[] };
+export const BridgeTokenRecord: c.Codec<BridgeTokenRecord> = c.struct({ bridge: BridgeId, token: TokenId, links: Links, guest: c.option(Address), limits: BridgeLimits, outbound: BridgeUsage, inbound: BridgeUsage, in_flight_minor: Amount, unclaimed_minor: Amount, shortfall_minor: Amount, erased: c.list(ErasedDeposit) });
 
 /** The direction of a transfer. */
 export type BridgeDirection = "outbound" | "inbound";
 export const BridgeDirection: c.Codec<BridgeDirection> = c.union(["outbound", null], ["inbound", null]);
 
 /** A transfer over a bridge. Of a refused inbound packet, it keeps what could be understood. */
-export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirection; sequence: number; links: Links; denom: string; token: TokenId | null; wallet: WalletId | null; address: Address; amount: Amount; timeout_s: number; result: ResultCode | null; unclaimed: boolean; packet_hash: Hash; head: ForeignBlock | null };
-export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount: Amount, timeout_s: c.u64, result: c.option(ResultCode), unclaimed: c.bool, packet_hash: Hash, head: c.option(ForeignBlock) });
+export type BridgeTransferRecord = { bridge: BridgeId; direction: BridgeDirection; sequence: number; links: Links; denom: string; token: TokenId | null; wallet: WalletId | null; address: Address; amount_minor: Amount; timeout_s: number; result: ResultCode | null; unclaimed: boolean; packet_hash: Hash; head: ForeignBlock | null };
+export const BridgeTransferRecord: c.Codec<BridgeTransferRecord> = c.struct({ bridge: BridgeId, direction: BridgeDirection, sequence: c.u64, links: Links, denom: c.string, token: c.option(TokenId), wallet: c.option(WalletId), address: Address, amount_minor: Amount, timeout_s: c.u64, result: c.option(ResultCode), unclaimed: c.bool, packet_hash: Hash, head: c.option(ForeignBlock) });
 
 /** The latest revocation of a user's standing authority, after its keys were compromised. Whatever the user authorised in an earlier transaction is void. A user who never revoked has no such record, and the version counts the revocations. */
 export type RevocationRecord = { user: UserId; links: Links; revoked_ms: number; used_exemption: boolean };
@@ -1493,8 +1493,8 @@ export type PaymentRequestStatus = "open" | "paid" | "cancelled" | "expired";
 export const PaymentRequestStatus: c.Codec<PaymentRequestStatus> = c.union(["open", null], ["paid", null], ["cancelled", null], ["expired", null]);
 
 /** A request for one payment, which its payee has signed and anyone can pay once. */
-export type PaymentRequestRecord = { id: PaymentRequestId; links: Links; token: TokenId; to: WalletId; amount: Amount; reference: string; created_ms: number; expires_ms: number; status: PaymentRequestStatus; from: WalletId | null; payment: PaymentId | null };
-export const PaymentRequestRecord: c.Codec<PaymentRequestRecord> = c.struct({ id: PaymentRequestId, links: Links, token: TokenId, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, status: PaymentRequestStatus, from: c.option(WalletId), payment: c.option(PaymentId) });
+export type PaymentRequestRecord = { id: PaymentRequestId; links: Links; token: TokenId; to: WalletId; amount_minor: Amount; reference: string; created_ms: number; expires_ms: number; status: PaymentRequestStatus; from: WalletId | null; payment: PaymentId | null };
+export const PaymentRequestRecord: c.Codec<PaymentRequestRecord> = c.struct({ id: PaymentRequestId, links: Links, token: TokenId, to: WalletId, amount_minor: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, status: PaymentRequestStatus, from: c.option(WalletId), payment: c.option(PaymentId) });
 
 /** The books of a token. */
 export type BooksRecord = { token: TokenId; links: Links; time_zone: string; default_category: string; categories: number; closed_through: Date | null; backdated_height: number };
@@ -1513,8 +1513,8 @@ export type ClassificationRecord = { wallet: WalletId; token: TokenId; links: Li
 export const ClassificationRecord: c.Codec<ClassificationRecord> = c.struct({ wallet: WalletId, token: TokenId, links: Links, category: c.string, normal_side: Side, since: Date, replaced: c.option(ReplacedCategory) });
 
 /** The days on which a wallet can have been overdrawn, and by how much. This bounds the interest that can be charged without the owner's signature. */
-export type OverdraftSpan = { peak: Amount; first: Date; last: Date | null; debt_days: Amount; counted_until: Date };
-export const OverdraftSpan: c.Codec<OverdraftSpan> = c.struct({ peak: Amount, first: Date, last: c.option(Date), debt_days: Amount, counted_until: Date });
+export type OverdraftSpan = { peak_minor: Amount; first: Date; last: Date | null; debt_days_minor: Amount; counted_until: Date };
+export const OverdraftSpan: c.Codec<OverdraftSpan> = c.struct({ peak_minor: Amount, first: Date, last: c.option(Date), debt_days_minor: Amount, counted_until: Date });
 
 /** The days of a wallet that an import has covered. Both are included. */
 export type ImportedDays = { import: number; first: Date; last: Date };
@@ -1529,8 +1529,8 @@ export type CloseRecord = { token: TokenId; through: Date; links: Links; trial_b
 export const CloseRecord: c.Codec<CloseRecord> = c.struct({ token: TokenId, through: Date, links: Links, trial_balance: Hash, action: ActionId, time_ms: c.u64, lines: c.list(ClosingLine) });
 
 /** All payments so far in one direction between two banks. */
-export type InterbankFlow = { total: Amount; settled: Amount };
-export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total: Amount, settled: Amount });
+export type InterbankFlow = { total_minor: Amount; settled_minor: Amount };
+export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total_minor: Amount, settled_minor: Amount });
 
 /** One bank's side of its agreement with another. */
 export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; signers: UserId[]; revocations: number; sent: InterbankFlow; received: InterbankFlow };
@@ -1668,11 +1668,11 @@ export const GenesisUser: c.Codec<GenesisUser> = c.strict({ name: c.string, acce
 
 /** A token created by the genesis. Tokens are numbered from 1 in file order. */
 export type GenesisToken = { symbol: string; name: string; decimals: number; issuer: string; policy: Policy };
-export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}) });
+export const GenesisToken: c.Codec<GenesisToken> = c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: c.string, policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}) });
 
 /** A wallet created by the genesis, with its initial balances. */
-export type GenesisWallet = { owner: string; number: bigint; balances: { [key: string]: Amount } };
-export const GenesisWallet: c.Codec<GenesisWallet> = c.strict({ owner: c.string, number: c.or(c.wide_u64, "0"), balances: c.or(c.map(Amount), {}) });
+export type GenesisWallet = { owner: string; number: bigint; balances_minor: { [key: string]: Amount } };
+export const GenesisWallet: c.Codec<GenesisWallet> = c.strict({ owner: c.string, number: c.or(c.wide_u64, "0"), balances_minor: c.or(c.map(Amount), {}) });
 
 /** The initial state of a ledger and its rules. */
 export type Genesis = { version: number; name: string; time_ms: number; rules: Rules; voters: Voter[]; cluster: Cluster; users: GenesisUser[]; tokens: GenesisToken[]; wallets: GenesisWallet[] };
@@ -2030,13 +2030,13 @@ export type TokenView = {
   /** The user who issues and redeems the token. */
   issuer: UserId;
   /** Total ever issued, in the smallest unit. */
-  issued: Amount;
+  issued_minor: Amount;
   /** Total ever redeemed, in the smallest unit. */
-  redeemed: Amount;
+  redeemed_minor: Amount;
   /** Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts. */
-  supply: Amount;
+  supply_minor: Amount;
   /** The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap. */
-  credit: Amount;
+  credit_minor: Amount;
   /** The policy currently in force. */
   policy: Policy;
   /** The policy that the token was created with. No later policy may be stricter for holders. */
@@ -2048,7 +2048,7 @@ export type TokenView = {
   /** The freeze of the whole token that ends last, if any is in force. */
   frozen: Freeze | null;
 };
-export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued: Amount, redeemed: Amount, supply: Amount, credit: c.or(Amount, "0"), policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), charter: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
+export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued_minor: Amount, redeemed_minor: Amount, supply_minor: Amount, credit_minor: c.or(Amount, "0"), policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), charter: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
 
 /** A record version with its hash and its location in the ledger. */
 export type RecordView = {
@@ -2211,11 +2211,11 @@ export type TermsView = {
   /** The wallet's class. */
   class: number;
   /** Credit limit: the maximum overdraft. */
-  credit: Amount;
+  credit_minor: Amount;
   /** Minimum balance that must remain in the wallet. */
-  floor: Amount;
+  floor_minor: Amount;
 };
-export const TermsView: c.Codec<TermsView> = c.struct({ approved: c.bool, class: c.u8, credit: Amount, floor: Amount });
+export const TermsView: c.Codec<TermsView> = c.struct({ approved: c.bool, class: c.u8, credit_minor: Amount, floor_minor: Amount });
 
 /** A category of the chart. */
 export type CategoryView = {
@@ -2235,17 +2235,17 @@ export type BalanceView = {
   /** Decimal places of the token. */
   decimals: number;
   /** Balance in the token's smallest unit. It can be spent subject to the floor and any freezes. */
-  balance: Amount;
+  balance_minor: Amount;
   /** Amount on hold; not included in the balance. */
-  reserved: Amount;
+  reserved_minor: Amount;
   /** Amount by which the wallet is overdrawn. If this is positive, the balance is zero. */
-  overdraft: Amount;
+  overdraft_minor: Amount;
   /** The booked balance, as on a statement: the balance and the amount on hold, less the overdraft. */
-  booked: SignedAmount;
+  booked_minor: SignedAmount;
   /** Sum of the open claims that the wallet owes. */
-  claims: Amount;
+  claims_minor: Amount;
   /** Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims. */
-  available: Amount;
+  available_minor: Amount;
   /** Direction of the payments that active freezes of the wallet, its owner or the token block. */
   frozen: Direction | null;
   /** Those freezes, each with its end. */
@@ -2259,7 +2259,7 @@ export type BalanceView = {
   /** Hash of the wallet state. */
   state: Hash;
 };
-export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: c.or(Amount, "0"), overdraft: c.or(Amount, "0"), booked: SignedAmount, claims: c.or(Amount, "0"), available: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), category: c.option(CategoryView), version: c.u64, state: Hash });
+export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance_minor: Amount, reserved_minor: c.or(Amount, "0"), overdraft_minor: c.or(Amount, "0"), booked_minor: SignedAmount, claims_minor: c.or(Amount, "0"), available_minor: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), category: c.option(CategoryView), version: c.u64, state: Hash });
 
 /** A wallet and its balances. */
 export type WalletView = {
@@ -2328,7 +2328,7 @@ export type JournalEntry = {
   /** `debit` if money left the account, `credit` if it arrived. */
   direction: Side;
   /** The amount; never zero. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The rule that moved the money. */
   kind: PostingKind;
   /** The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet. */
@@ -2352,13 +2352,13 @@ export type JournalEntry = {
   /** False if the posting only sets money aside or releases it, within one wallet. */
   is_booked: boolean;
   /** The wallet's booked balance after this entry, which includes its held funds; null without a wallet. */
-  booked: SignedAmount | null;
+  booked_minor: SignedAmount | null;
   /** The wallet's balance less its overdraft after this entry, without its held funds; null without a wallet. */
-  balance: SignedAmount | null;
+  balance_minor: SignedAmount | null;
   /** The wallet's held funds after this entry; null without a wallet. */
-  reserved: Amount | null;
+  reserved_minor: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(PaymentLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked: c.option(SignedAmount), balance: c.option(SignedAmount), reserved: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount_minor: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(PaymentLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked_minor: c.option(SignedAmount), balance_minor: c.option(SignedAmount), reserved_minor: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2376,6 +2376,8 @@ export type TransactionView = {
   result: ResultCode;
   /** Zero-based index of the operation that failed. */
   failed_operation: number | null;
+  /** If it failed with `external_id_taken`: the transaction, user or wallet that has the external id. Only a client that may read the author gets it. */
+  duplicate_of: string | null;
   /** The signed transaction. */
   transaction: SignedTransaction;
   /** The transaction record, which holds its hash links. `spent` needs the scope `read-all`. */
@@ -2387,7 +2389,7 @@ export type TransactionView = {
   /** Zero-based indexes of the operations that the client may not read. If there are any, they and the salt are missing from `transaction`, whose signatures then do not verify. */
   withheld_operations: number[];
 };
-export const TransactionView: c.Codec<TransactionView> = c.struct({ id: TransactionId, hash: Hash, height: c.u64, position: c.u32, time_ms: c.u64, result: ResultCode, failed_operation: c.option(c.u32), transaction: SignedTransaction, record: Record, rows: c.list(Record), entries: c.list(JournalEntry), withheld_operations: c.or(c.list(c.u32), []) });
+export const TransactionView: c.Codec<TransactionView> = c.struct({ id: TransactionId, hash: Hash, height: c.u64, position: c.u32, time_ms: c.u64, result: ResultCode, failed_operation: c.option(c.u32), duplicate_of: c.option(c.string), transaction: SignedTransaction, record: Record, rows: c.list(Record), entries: c.list(JournalEntry), withheld_operations: c.or(c.list(c.u32), []) });
 
 /** The measurements of one interval. */
 export type ActivitySample = {
@@ -2420,9 +2422,9 @@ export type Holder = {
   /** The wallet. */
   wallet: WalletId;
   /** Its balance and its held funds, in the token's smallest unit. */
-  amount: Amount;
+  amount_minor: Amount;
 };
-export const Holder: c.Codec<Holder> = c.struct({ wallet: WalletId, amount: Amount });
+export const Holder: c.Codec<Holder> = c.struct({ wallet: WalletId, amount_minor: Amount });
 
 /** A page of the holders of a token. Its amounts are all of one final height. */
 export type HolderPage = {
@@ -2536,21 +2538,21 @@ export type Statement = {
   /** The first millisecond after the period. */
   to_ms: number;
   /** The booked balance at the start, which includes the held funds. */
-  opening_balance: SignedAmount;
+  opening_booked_minor: SignedAmount;
   /** The held funds at the start. */
-  opening_reserved: Amount;
+  opening_reserved_minor: Amount;
   /** The booked balance less the held funds at the start, without any credit line or floor. */
-  opening_available: SignedAmount;
+  opening_available_minor: SignedAmount;
   /** The sum of the booked debits. */
-  total_debits: Amount;
+  total_debits_minor: Amount;
   /** The sum of the booked credits. */
-  total_credits: Amount;
+  total_credits_minor: Amount;
   /** The booked balance at the end, which includes the held funds. */
-  closing_balance: SignedAmount;
+  closing_booked_minor: SignedAmount;
   /** The held funds at the end. */
-  closing_reserved: Amount;
+  closing_reserved_minor: Amount;
   /** The booked balance less the held funds at the end, without any credit line or floor. */
-  closing_available: SignedAmount;
+  closing_available_minor: SignedAmount;
   /** The booked entries, oldest first. Their running balance is `booked`. */
   entries: JournalEntry[];
   /** The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released. */
@@ -2560,7 +2562,7 @@ export type Statement = {
   /** Pass as `cursor`, with the same other parameters, to get the next page; null on the last. */
   next_cursor: string | null;
 };
-export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, by: DateBasis, from_ms: c.u64, to_ms: c.u64, opening_balance: SignedAmount, opening_reserved: Amount, opening_available: SignedAmount, total_debits: Amount, total_credits: Amount, closing_balance: SignedAmount, closing_reserved: Amount, closing_available: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
+export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, by: DateBasis, from_ms: c.u64, to_ms: c.u64, opening_booked_minor: SignedAmount, opening_reserved_minor: Amount, opening_available_minor: SignedAmount, total_debits_minor: Amount, total_credits_minor: Amount, closing_booked_minor: SignedAmount, closing_reserved_minor: Amount, closing_available_minor: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
 
 /** The present status of a payment or hold. */
 export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed";
@@ -2575,7 +2577,7 @@ export type PaymentStep = {
   /** What happened. */
   kind: PaymentStepKind;
   /** The amount of this step, without fees. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The transaction that did it. */
   transaction_id: TransactionId;
   /** Height of its block. */
@@ -2585,7 +2587,7 @@ export type PaymentStep = {
   /** Time of the block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
 };
-export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKind, amount: Amount, transaction_id: TransactionId, height: c.u64, position: c.u32, time_ms: c.u64 });
+export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKind, amount_minor: Amount, transaction_id: TransactionId, height: c.u64, position: c.u32, time_ms: c.u64 });
 
 /** A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. A payment between banks has an id in each bank's token. That in the payee's token, which has `payer_token`, is the one to refund. */
 export type PaymentView = {
@@ -2622,17 +2624,17 @@ export type PaymentView = {
   /** The value date, if the payment names one. */
   value_date: Date | null;
   /** The amount, without the fee. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The fee that the payer paid on top, in its own token. */
-  fee: Amount;
+  fee_minor: Amount;
   /** The sum of the refunds so far. */
-  refunded: Amount;
+  refunded_minor: Amount;
   /** What is left to refund after all refunds and reversals so far. */
-  refundable: Amount;
+  refundable_minor: Amount;
   /** The sum of the reversals and of the seizures that made it good, without what was reinstated. */
-  reversed: Amount;
+  reversed_minor: Amount;
   /** The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled. */
-  unrecovered: Amount;
+  unrecovered_minor: Amount;
   /** The reference, or empty. */
   reference: string;
   /** The id of the hold, bundle or schedule that made the payment. */
@@ -2646,7 +2648,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, fee: Amount, refunded: Amount, refundable: Amount, reversed: Amount, unrecovered: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, refundable_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -2684,19 +2686,19 @@ export type HoldView = {
   /** Whether it is open, and its payer or another in its chain has revoked its standing authority since. A capture then needs the signature of that payer or of an operator. */
   is_disputed: boolean;
   /** Its amount after all increases and decreases, including what was captured. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The amount that is still on hold, without its fee; 0 once it has ended. */
-  remaining: Amount;
+  remaining_minor: Amount;
   /** How much seizures and reversals have taken of what was on hold. */
-  taken: Amount;
+  taken_minor: Amount;
   /** How much its last capture may exceed `remaining`. */
-  tolerance: Amount;
+  tolerance_minor: Amount;
   /** The amount that was captured. */
-  captured: Amount;
+  captured_minor: Amount;
   /** The part of `captured` that was refunded. */
-  refunded: Amount;
+  refunded_minor: Amount;
   /** The part of `captured` that was reversed. */
-  reversed: Amount;
+  reversed_minor: Amount;
   /** The time of its creation, in milliseconds since 1970-01-01 UTC. */
   created_ms: number;
   /** The last time at which it can be captured. */
@@ -2712,7 +2714,7 @@ export type HoldView = {
   /** False if blocks that the node could not read, such as pruned ones, may hold the label or further steps. If `payments` lacks a capture, its refunds and reversals are unknown too. */
   is_complete: boolean;
 };
-export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, is_disputed: c.bool, amount: Amount, remaining: Amount, taken: Amount, tolerance: Amount, captured: Amount, refunded: Amount, reversed: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(PaymentLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
+export const HoldView: c.Codec<HoldView> = c.struct({ id: PendingId, status: PaymentStatus, transaction_id: c.option(TransactionId), token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, agent: c.option(UserId), is_linked: c.bool, is_disputed: c.bool, amount_minor: Amount, remaining_minor: Amount, taken_minor: Amount, tolerance_minor: Amount, captured_minor: Amount, refunded_minor: Amount, reversed_minor: Amount, created_ms: c.u64, expires_ms: c.u64, reference: c.string, label: c.option(PaymentLabel), payments: c.list(PaymentId), timeline: c.list(PaymentStep), is_complete: c.bool });
 
 /** A page of holds, newest first. */
 export type HoldPage = {
@@ -2738,7 +2740,7 @@ export type PaymentRequestView = {
   /** The wallet that is to be paid, whose owner signed the request. */
   to: WalletId;
   /** The amount. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The reference, or empty. */
   reference: string;
   /** The time of its creation, in milliseconds since 1970-01-01 UTC. */
@@ -2750,7 +2752,7 @@ export type PaymentRequestView = {
   /** The payment, if there is one that the client may read. */
   payment: PaymentView | null;
 };
-export const PaymentRequestView: c.Codec<PaymentRequestView> = c.struct({ id: PaymentRequestId, status: PaymentRequestStatus, token: TokenId, symbol: c.string, decimals: c.u8, to: WalletId, amount: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, label: c.option(PaymentLabel), payment: c.option(PaymentView) });
+export const PaymentRequestView: c.Codec<PaymentRequestView> = c.struct({ id: PaymentRequestId, status: PaymentRequestStatus, token: TokenId, symbol: c.string, decimals: c.u8, to: WalletId, amount_minor: Amount, reference: c.string, created_ms: c.u64, expires_ms: c.u64, label: c.option(PaymentLabel), payment: c.option(PaymentView) });
 
 /** Money that a transaction would move or set aside. */
 export type DryRunMovement = {
@@ -2767,11 +2769,11 @@ export type DryRunMovement = {
   /** The token of the payee's bank, if that is another one. */
   payee_token: TokenId | null;
   /** The amount, without the fee. That of a release includes the fee that returns with it. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it. */
-  fee: Amount;
+  fee_minor: Amount;
 };
-export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payee_token: c.option(TokenId), amount: Amount, fee: Amount });
+export const DryRunMovement: c.Codec<DryRunMovement> = c.struct({ operation: c.u32, kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payee_token: c.option(TokenId), amount_minor: Amount, fee_minor: Amount });
 
 /** The state in which a transaction would leave a wallet, in one token. */
 export type DryRunBalance = {
@@ -2780,17 +2782,17 @@ export type DryRunBalance = {
   /** Token id. */
   token: TokenId;
   /** The balance, excluding held funds. */
-  balance: Amount;
+  balance_minor: Amount;
   /** The amount on hold. */
-  reserved: Amount;
+  reserved_minor: Amount;
   /** The amount by which the wallet is overdrawn. */
-  overdraft: Amount;
+  overdraft_minor: Amount;
   /** The sum of the open claims that the wallet owes. */
-  claims: Amount;
+  claims_minor: Amount;
   /** Hash of the wallet's present state, as the condition `state_is` takes it; zero for none. */
   previous: Hash;
 };
-export const DryRunBalance: c.Codec<DryRunBalance> = c.struct({ wallet: WalletId, token: TokenId, balance: Amount, reserved: Amount, overdraft: Amount, claims: Amount, previous: Hash });
+export const DryRunBalance: c.Codec<DryRunBalance> = c.struct({ wallet: WalletId, token: TokenId, balance_minor: Amount, reserved_minor: Amount, overdraft_minor: Amount, claims_minor: Amount, previous: Hash });
 
 /** What a transaction would do now. Nothing was recorded or reserved. */
 export type DryRun = {
@@ -2848,11 +2850,11 @@ export type TrialBalanceLine = {
   /** The number of accounts whose balance is not zero. */
   accounts: number;
   /** The sum of the debit balances: assets, expenses and overdrafts, or the supply for `issuance`. */
-  debit: Amount;
+  debit_minor: Amount;
   /** The sum of the credit balances: the money that the accounts hold. */
-  credit: Amount;
+  credit_minor: Amount;
 };
-export const TrialBalanceLine: c.Codec<TrialBalanceLine> = c.struct({ account: AccountKind, category: c.option(c.string), label: c.option(c.string), accounts: c.u64, debit: Amount, credit: Amount });
+export const TrialBalanceLine: c.Codec<TrialBalanceLine> = c.struct({ account: AccountKind, category: c.option(c.string), label: c.option(c.string), accounts: c.u64, debit_minor: Amount, credit_minor: Amount });
 
 /** The balances of a category and all its descendants. */
 export type CategoryTotal = {
@@ -2861,13 +2863,13 @@ export type CategoryTotal = {
   /** Its normal side; `credit` without books. */
   normal_side: Side;
   /** The sum of the debit balances. */
-  debit: Amount;
+  debit_minor: Amount;
   /** The sum of the credit balances. */
-  credit: Amount;
+  credit_minor: Amount;
   /** Their difference, which is positive on the normal side. */
-  balance: SignedAmount;
+  balance_minor: SignedAmount;
 };
-export const CategoryTotal: c.Codec<CategoryTotal> = c.struct({ category: c.string, normal_side: Side, debit: Amount, credit: Amount, balance: SignedAmount });
+export const CategoryTotal: c.Codec<CategoryTotal> = c.struct({ category: c.string, normal_side: Side, debit_minor: Amount, credit_minor: Amount, balance_minor: SignedAmount });
 
 /** The balances of all accounts of one token as of a date or a height, summed by category. */
 export type TrialBalance = {
@@ -2896,11 +2898,11 @@ export type TrialBalance = {
   /** Whether the lines are those that the close has recorded, because the blocks from which the node would compute them are pruned. They then have no `label`, and `accounts` is 0. */
   is_from_close: boolean;
   /** The sum of the debit balances. */
-  total_debit: Amount;
+  total_debit_minor: Amount;
   /** The sum of the credit balances, which equals `total_debit`. */
-  total_credit: Amount;
+  total_credit_minor: Amount;
 };
-export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, date: c.option(Date), is_over: c.bool, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), categories: c.list(CategoryTotal), digest: c.option(Hash), closed_with: c.option(Hash), is_from_close: c.bool, total_debit: Amount, total_credit: Amount });
+export const TrialBalance: c.Codec<TrialBalance> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, date: c.option(Date), is_over: c.bool, height: c.u64, time_ms: c.u64, lines: c.list(TrialBalanceLine), categories: c.list(CategoryTotal), digest: c.option(Hash), closed_with: c.option(Hash), is_from_close: c.bool, total_debit_minor: Amount, total_credit_minor: Amount });
 
 /** The close of a period. */
 export type CloseView = {
@@ -2941,13 +2943,13 @@ export type Accrual = {
   /** The wallet. */
   wallet: WalletId;
   /** The interest for the whole period, which can be zero. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it. */
   accrued_through: Date | null;
   /** Whether the last interest that was paid had exactly the requested period and terms. */
   is_booked: boolean;
 };
-export const Accrual: c.Codec<Accrual> = c.struct({ wallet: WalletId, amount: Amount, accrued_through: c.option(Date), is_booked: c.bool });
+export const Accrual: c.Codec<Accrual> = c.struct({ wallet: WalletId, amount_minor: Amount, accrued_through: c.option(Date), is_booked: c.bool });
 
 /** The interest on the end-of-day balances of some wallets. Each accrual and the other members are the fields of a `pay_interest` operation. */
 export type AccrualPage = {
@@ -2983,9 +2985,9 @@ export type AgreementView = {
   /** The payments from them. */
   received: InterbankFlow;
   /** What the other bank owes this one, net; negative if this one is the debtor. */
-  unsettled: SignedAmount;
+  unsettled_minor: SignedAmount;
 };
-export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), sent: InterbankFlow, received: InterbankFlow, unsettled: SignedAmount });
+export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), sent: InterbankFlow, received: InterbankFlow, unsettled_minor: SignedAmount });
 
 /** The agreements of one bank, and their share of its token's supply. */
 export type InterbankPosition = {
@@ -2996,13 +2998,13 @@ export type InterbankPosition = {
   /** Its decimal places, which the other banks' tokens share. */
   decimals: number;
   /** Its supply: what the bank has issued against deposits, plus `net_position`. */
-  supply: Amount;
+  supply_minor: Amount;
   /** All that its customers have received from other banks, less all that they have sent. */
-  net_position: SignedAmount;
+  net_position_minor: SignedAmount;
   /** The banks for which it has set terms, in order of their tokens. */
   agreements: AgreementView[];
 };
-export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply: Amount, net_position: SignedAmount, agreements: c.list(AgreementView) });
+export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply_minor: Amount, net_position_minor: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
 export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
@@ -3025,15 +3027,15 @@ export type EventPayment = {
   /** The value date, if the transaction names one; absent in `payment.refunded`. */
   value_date: Date | null;
   /** The amount, without its fee. */
-  amount: Amount;
+  amount_minor: Amount;
   /** Payment reference, or empty; null in `payment.refunded`. */
   reference: string | null;
   /** The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`. */
   item: string | null;
   /** In the events of refunds and reversals: how much of it has been refunded and reversed so far. */
-  returned: Amount | null;
+  returned_minor: Amount | null;
 };
-export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, reference: c.option(c.string), item: c.option(c.string), returned: c.option(Amount) });
+export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, reference: c.option(c.string), item: c.option(c.string), returned_minor: c.option(Amount) });
 
 /** Money that moved other than as a payment, was to move, or is owed. */
 export type EventMovement = {
@@ -3052,13 +3054,13 @@ export type EventMovement = {
   /** The value date, if the transaction names one. */
   value_date: Date | null;
   /** The amount. */
-  amount: Amount;
+  amount_minor: Amount;
   /** Payment reference, or empty. */
   reference: string;
   /** The id of the payment, action, claim or other object behind it. */
   item: string | null;
 };
-export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount: Amount, reference: c.string, item: c.option(c.string) });
+export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, reference: c.string, item: c.option(c.string) });
 
 /** The hold that an event is about, as its transaction left it. */
 export type EventHold = {
@@ -3071,11 +3073,11 @@ export type EventHold = {
   /** Receiving wallet. */
   to: WalletId;
   /** The amount of the hold, including what was captured, and without its fee. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The part of `amount` that was captured. */
-  captured: Amount;
+  captured_minor: Amount;
   /** The part of `amount` that is still on hold. */
-  remaining: Amount;
+  remaining_minor: Amount;
   /** Payment reference, or empty. */
   reference: string;
   /** The user who may capture or release it; null for the receiving wallet's owner. */
@@ -3083,16 +3085,16 @@ export type EventHold = {
   /** Last time at which it can be captured. */
   expires_ms: number;
 };
-export const EventHold: c.Codec<EventHold> = c.struct({ id: c.option(PendingId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, captured: Amount, remaining: Amount, reference: c.string, agent: c.option(UserId), expires_ms: c.u64 });
+export const EventHold: c.Codec<EventHold> = c.struct({ id: c.option(PendingId), token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, captured_minor: Amount, remaining_minor: Amount, reference: c.string, agent: c.option(UserId), expires_ms: c.u64 });
 
 /** A declined capture or increase of a hold. */
 export type EventHoldChange = {
   /** Hold id. */
   hold: PendingId;
   /** The amount to capture or add; null for all that is on hold. */
-  amount: Amount | null;
+  amount_minor: Amount | null;
 };
-export const EventHoldChange: c.Codec<EventHoldChange> = c.struct({ hold: PendingId, amount: c.option(Amount) });
+export const EventHoldChange: c.Codec<EventHoldChange> = c.struct({ hold: PendingId, amount_minor: c.option(Amount) });
 
 /** The payment request that an event is about. */
 export type EventPaymentRequest = {
@@ -3103,13 +3105,13 @@ export type EventPaymentRequest = {
   /** Receiving wallet. */
   to: WalletId;
   /** The amount. */
-  amount: Amount;
+  amount_minor: Amount;
   /** Payment reference, or empty. */
   reference: string;
   /** Last time at which it can be paid. */
   expires_ms: number;
 };
-export const EventPaymentRequest: c.Codec<EventPaymentRequest> = c.struct({ id: PaymentRequestId, token: TokenId, to: WalletId, amount: Amount, reference: c.string, expires_ms: c.u64 });
+export const EventPaymentRequest: c.Codec<EventPaymentRequest> = c.struct({ id: PaymentRequestId, token: TokenId, to: WalletId, amount_minor: Amount, reference: c.string, expires_ms: c.u64 });
 
 /** The schedule that an event is about, as its transaction left it. */
 export type EventSchedule = {
@@ -3122,7 +3124,7 @@ export type EventSchedule = {
   /** Receiving wallet. */
   to: WalletId;
   /** The amount of each payment. */
-  amount: Amount;
+  amount_minor: Amount;
   /** Payment reference, or empty. */
   reference: string;
   /** The status; null if it was declined. */
@@ -3132,7 +3134,7 @@ export type EventSchedule = {
   /** The time of the next attempt; null if there is none. */
   next_ms: number | null;
 };
-export const EventSchedule: c.Codec<EventSchedule> = c.struct({ id: c.option(ScheduleId), token: TokenId, from: WalletId, to: WalletId, amount: Amount, reference: c.string, status: c.option(ScheduleStatus), due_ms: c.option(c.u64), next_ms: c.option(c.u64) });
+export const EventSchedule: c.Codec<EventSchedule> = c.struct({ id: c.option(ScheduleId), token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.string, status: c.option(ScheduleStatus), due_ms: c.option(c.u64), next_ms: c.option(c.u64) });
 
 /** The wallet that an event is about. */
 export type EventWallet = {
@@ -3671,11 +3673,11 @@ export type BindingView = {
   /** Decimal places of the token. */
   decimals: number;
   /** Balance in the token's smallest unit. */
-  balance: Amount;
+  balance_minor: Amount;
   /** In a business zone: the amount held for accepted orders; not included in the balance. */
-  reserved: Amount;
+  reserved_minor: Amount;
   /** In a business zone: what was recalled but could not be taken from the balance. */
-  shortfall: Amount;
+  shortfall_minor: Amount;
   /** False if the owner has unbound it. Orders then neither pay from it nor to it. */
   is_bound: boolean;
   /** In the financial zone: whether the business zone has confirmed the latest change. */
@@ -3685,7 +3687,7 @@ export type BindingView = {
   /** In the financial zone: the address of the business zone's contract whose money this is. */
   contract: Address | null;
 };
-export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance: Amount, reserved: Amount, shortfall: Amount, is_bound: c.bool, synced: c.option(c.bool), sync_error: c.option(ResultCode), contract: c.option(Address) });
+export const BindingView: c.Codec<BindingView> = c.struct({ owner: UserId, user: UserId, wallet: WalletId, home: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, balance_minor: Amount, reserved_minor: Amount, shortfall_minor: Amount, is_bound: c.bool, synced: c.option(c.bool), sync_error: c.option(ResultCode), contract: c.option(Address) });
 
 /** A page of bindings. */
 export type BindingPage = {
@@ -3721,11 +3723,11 @@ export type Order = {
   /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
   payee_token: TokenId | null;
   /** Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The greatest fee that the payer accepts. */
-  max_fee: Amount;
+  max_fee_minor: Amount;
   /** The fee that the financial zone charged, once it is known to have paid. */
-  fee: Amount | null;
+  fee_minor: Amount | null;
   /** Payment reference. */
   reference: string;
   /** In the business zone: the payments in its own tokens that depend on this one. */
@@ -3733,7 +3735,7 @@ export type Order = {
   /** In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC. */
   accepted_ms: number | null;
 };
-export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
+export const Order: c.Codec<Order> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount_minor: Amount, max_fee_minor: Amount, fee_minor: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64) });
 
 /** An order, and the transaction that gave it its status. */
 export type OrderView = {
@@ -3760,11 +3762,11 @@ export type OrderView = {
   /** The token of the payee's bank, if that is another one, by its id in the financial zone. */
   payee_token: TokenId | null;
   /** Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known. */
-  amount: Amount;
+  amount_minor: Amount;
   /** The greatest fee that the payer accepts. */
-  max_fee: Amount;
+  max_fee_minor: Amount;
   /** The fee that the financial zone charged, once it is known to have paid. */
-  fee: Amount | null;
+  fee_minor: Amount | null;
   /** Payment reference. */
   reference: string;
   /** In the business zone: the payments in its own tokens that depend on this one. */
@@ -3782,9 +3784,9 @@ export type OrderView = {
   /** In the financial zone: the payment that settled the order, by which it is refunded or reversed. Between banks, it is the leg in the payee's token. */
   payment: PaymentId | null;
   /** In the financial zone: the sum of that payment's refunds so far. */
-  refunded: Amount | null;
+  refunded_minor: Amount | null;
   /** In the financial zone: the sum of that payment's reversals so far. */
-  reversed: Amount | null;
+  reversed_minor: Amount | null;
   /** Id of the transaction. */
   transaction_id: TransactionId;
   /** Height of its block. */
@@ -3792,7 +3794,7 @@ export type OrderView = {
   /** Time of that block, in milliseconds since 1970-01-01 UTC. */
   time_ms: number;
 };
-export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount: Amount, max_fee: Amount, fee: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, payee_symbol: c.option(c.string), payment: c.option(PaymentId), refunded: c.option(Amount), reversed: c.option(Amount), transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
+export const OrderView: c.Codec<OrderView> = c.struct({ id: OrderId, client: ClientId, sequence: c.u64, status: OrderStatus, result: c.option(ResultCode), timeout_ms: c.u64, payer: UserId, is_from_contract: c.bool, payee: Payee, token: TokenId, payee_token: c.option(TokenId), amount_minor: Amount, max_fee_minor: Amount, fee_minor: c.option(Amount), reference: c.string, goods: c.list(Leg), accepted_ms: c.option(c.u64), zone: c.string, symbol: c.option(c.string), decimals: c.u8, payee_symbol: c.option(c.string), payment: c.option(PaymentId), refunded_minor: c.option(Amount), reversed_minor: c.option(Amount), transaction_id: TransactionId, height: c.u64, time_ms: c.u64 });
 
 /** A page of the orders exchanged with a zone, newest first. */
 export type OrderPage = {

@@ -173,7 +173,7 @@ export interface PayIntoNetting {
   /** Paying wallet, which must be that of the member's account. Default: the account's wallet. */
   from?: ledger.WalletId;
   /** The amount. It is in smallest units. */
-  amountUnits: ledger.Amount;
+  amountMinor: ledger.Amount;
 }
 
 export interface PayOutOfNetting {
@@ -184,7 +184,7 @@ export interface PayOutOfNetting {
   /** Receiving wallet, which must be that of the member's account. */
   to: ledger.WalletId;
   /** The amount. It is in smallest units. */
-  amountUnits: ledger.Amount;
+  amountMinor: ledger.Amount;
   /** Zero-knowledge proof that the balance covers the amount. */
   proof: BytesInput;
 }
@@ -459,7 +459,7 @@ export interface CloseNettingAccount {
   /** Number of the member. */
   member: number;
   /** The member's balance, which can be zero. It is in smallest units. */
-  amountUnits: ledger.Amount;
+  amountMinor: ledger.Amount;
   /** The blinding factor with which `amount` opens the commitment to the balance. */
   blinding?: ledger.Hash;
 }

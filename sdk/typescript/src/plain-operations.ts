@@ -28,7 +28,7 @@ export abstract class PlainBuilder extends Steps {
       type: "issue",
       token: await this.tokenNumber(token),
       to: to,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
     }));
   }
 
@@ -38,7 +38,7 @@ export abstract class PlainBuilder extends Steps {
       type: "redeem",
       token: await this.tokenNumber(token),
       from: from,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
     }));
   }
 
@@ -58,12 +58,12 @@ export abstract class PlainBuilder extends Steps {
       token: await this.tokenNumber(token),
       from: from,
       to: to,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
       expires_ms: milliseconds("expiresAt", expiresAt),
       agent: agent,
       linked: linked,
       reference: reference,
-      tolerance: (await this.money(token, tolerance)).amount,
+      tolerance_minor: (await this.money(token, tolerance)).amount_minor,
     }));
   }
 
@@ -200,24 +200,24 @@ export abstract class PlainBuilder extends Steps {
   }
 
   /** Deposits into a member's confidential balance. Signed by the member. */
-  payIntoNetting({ netting, member, from = this.author.wallet, amountUnits, ...rest }: args.PayIntoNetting): this {
+  payIntoNetting({ netting, member, from = this.author.wallet, amountMinor, ...rest }: args.PayIntoNetting): this {
     return this.strict(rest, async () => withExactUnits({
       type: "pay_into_netting",
       netting: netting,
       member: member,
       from: from,
-      amount: amountUnits,
+      amount_minor: amountMinor,
     }));
   }
 
   /** Withdraws from a member's confidential balance. Signed by the member. */
-  payOutOfNetting({ netting, member, to, amountUnits, proof, ...rest }: args.PayOutOfNetting): this {
+  payOutOfNetting({ netting, member, to, amountMinor, proof, ...rest }: args.PayOutOfNetting): this {
     return this.strict(rest, async () => withExactUnits({
       type: "pay_out_of_netting",
       netting: netting,
       member: member,
       to: to,
-      amount: amountUnits,
+      amount_minor: amountMinor,
       proof: digitsOf("proof", proof),
     }));
   }
@@ -268,7 +268,7 @@ export abstract class PlainBuilder extends Steps {
       token: await this.tokenNumber(token),
       from: from,
       to: to,
-      max_amount: maxAmount === undefined ? null : (await this.money(token, maxAmount)).amount,
+      max_amount_minor: maxAmount === undefined ? null : (await this.money(token, maxAmount)).amount_minor,
     }));
   }
 
@@ -452,7 +452,7 @@ export abstract class PlainBuilder extends Steps {
       token: await this.tokenNumber(token),
       from: from,
       to: to,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
       timeout_s: timeoutS,
     } }));
   }
@@ -501,7 +501,7 @@ export abstract class PlainBuilder extends Steps {
       bridge: bridge,
       token: await this.tokenNumber(token),
       from: from,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
     } }));
   }
 
@@ -531,12 +531,12 @@ export abstract class PlainBuilder extends Steps {
   }
 
   /** Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`. */
-  closeNettingAccount({ netting, member, amountUnits, blinding, ...rest }: args.CloseNettingAccount): this {
+  closeNettingAccount({ netting, member, amountMinor, blinding, ...rest }: args.CloseNettingAccount): this {
     return this.strict(rest, async () => withExactUnits({
       type: "close_netting_account",
       netting: netting,
       member: member,
-      amount: amountUnits,
+      amount_minor: amountMinor,
       blinding: blinding,
     }));
   }
@@ -556,7 +556,7 @@ export abstract class PlainBuilder extends Steps {
       type: "request_payment",
       token: await this.tokenNumber(token),
       to: to,
-      amount: (await this.money(token, amount)).amount,
+      amount_minor: (await this.money(token, amount)).amount_minor,
       expires_ms: milliseconds("expiresAt", expiresAt),
       reference: reference,
     }));
@@ -616,7 +616,7 @@ export abstract class PlainBuilder extends Steps {
       type: "confirm_settlement",
       token: await this.tokenNumber(token),
       other: await this.tokenNumber(other),
-      settled: (await this.money(token, settled)).amount,
+      settled_minor: (await this.money(token, settled)).amount_minor,
     }));
   }
 }

@@ -49,7 +49,7 @@ function isFinished(record: RecordView["record"]): boolean {
     case "action":
       return record.status === "done" || record.status === "rejected" || record.status === "expired";
     case "claim":
-      return record.paid >= record.amount;
+      return record.paid_minor >= record.amount_minor;
     case "evm_receipt":
       return true;
     default:

@@ -244,7 +244,7 @@ export abstract class Reader {
     };
     const ms = (name: string, time?: Time) => time && parseField(name, u64, +time);
     const period = { from_ms: ms("since", since), to_ms: ms("until", until) };
-    const amounts = { token: unit?.id, min_amount: units(minAmount), max_amount: units(maxAmount) };
+    const amounts = { token: unit?.id, min_amount_minor: units(minAmount), max_amount_minor: units(maxAmount) };
     return [{ wallet, status, ...period, ...amounts, external_id: externalId, namespace }, paging];
   }
 
@@ -306,15 +306,15 @@ export abstract class Reader {
       checkPageCount(pages.length);
       pages.push(page);
     }
-    const { opening_balance, opening_reserved, opening_available } = pages[0]!;
-    const sum = (total: "total_debits" | "total_credits") => pages.reduce((sum, page) => sum + page[total], 0n);
-    const totals = { total_debits: sum("total_debits"), total_credits: sum("total_credits") };
+    const { opening_booked_minor, opening_reserved_minor, opening_available_minor } = pages[0]!;
+    const sum = (side: "debits" | "credits") => pages.reduce((sum, page) => sum + page[`total_${side}_minor`], 0n);
     return {
       ...pages.at(-1)!,
-      opening_balance,
-      opening_reserved,
-      opening_available,
-      ...totals,
+      opening_booked_minor,
+      opening_reserved_minor,
+      opening_available_minor,
+      total_debits_minor: sum("debits"),
+      total_credits_minor: sum("credits"),
       entries: pages.flatMap((page) => page.entries),
       hold_entries: pages.flatMap((page) => page.hold_entries),
     };

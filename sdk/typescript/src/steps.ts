@@ -84,7 +84,7 @@ export abstract class Steps {
   /** Returns the token's number and the amount in smallest units. */
   protected async money(input: TokenInput, amount: AmountInput) {
     const token = await this.kanjo.prover.token(input, this.signal);
-    return { token: token.id, amount: token.amount(amount).units };
+    return { token: token.id, amount_minor: token.amount(amount).units };
   }
 
   protected async tokenNumber(token: TokenInput): Promise<number> {

@@ -142,7 +142,13 @@ export class Zone {
     { amount, token, ...options }: { amount: AmountInput; token: TokenInput } & args.SubmitOptions,
   ) {
     return this.#submit(holder, token, options, (unit) => {
-      return { type: "charge", client: this.id, token: unit.id, owner: holder.user, amount: unit.amount(amount).units };
+      return {
+        type: "charge",
+        client: this.id,
+        token: unit.id,
+        owner: holder.user,
+        amount_minor: unit.amount(amount).units,
+      };
     });
   }
 
@@ -153,7 +159,7 @@ export class Zone {
   ) {
     return this.#submit(holder, token, options, (unit) => {
       const units = amount === undefined ? null : unit.amount(amount).units;
-      return { type: "recall", client: this.id, token: unit.id, owner: holder.user, amount: units };
+      return { type: "recall", client: this.id, token: unit.id, owner: holder.user, amount_minor: units };
     });
   }
 
@@ -218,13 +224,13 @@ export class Zone {
     const order = await this.follow(id, { waitMs: 0, signal: signalOf(options) });
     if (order.status !== "accepted") return order;
     try {
-      const { status, result, fee } = await this.financial.get(
+      const { status, result, fee_minor } = await this.financial.get(
         OrderView,
         `orders/${order.id}`,
         { zone: this.id },
         options,
       );
-      return { ...order, status, result, fee };
+      return { ...order, status, result, fee_minor };
     } catch (error) {
       if (error instanceof ApiError && error.code === "unknown_order") return order;
       throw error;
@@ -279,12 +285,20 @@ export class Zone {
     const legs = goods.map(async ({ from, to, amount, token, ...rest }) => {
       refuseUnknown(rest);
       const unit = await this.business.token(token, { signal });
-      return { from, to, token: unit.id, amount: unit.amount(amount).units };
+      return { from, to, token: unit.id, amount_minor: unit.amount(amount).units };
     });
     const [unit, ...reserved] = await Promise.all([this.business.token(token, { signal }), ...legs]);
     const { units } = unit.amount(amount);
-    const max_fee = maxFee === undefined ? await this.#quoteFee(unit, units, signal) : unit.amount(maxFee).units;
-    const order = { token: unit.id, payer: payer.user, payee: to, amount: units, max_fee, reference, goods: reserved };
+    const max_fee_minor = maxFee === undefined ? await this.#quoteFee(unit, units, signal) : unit.amount(maxFee).units;
+    const order = {
+      token: unit.id,
+      payer: payer.user,
+      payee: to,
+      amount_minor: units,
+      max_fee_minor,
+      reference,
+      goods: reserved,
+    };
     const payee_token = payeeToken === undefined ? null : (await this.financial.token(payeeToken, { signal })).id;
     return transaction.add({ type: "zone", operation: { type: "order", ...order, payee_token } }).sign();
   }
@@ -295,7 +309,7 @@ export class Zone {
     const origin = tokens.find((it) => it.role === "mirror" && it.token === mirror.id)?.origin;
     if (origin === undefined) throw new InvalidArgumentError("token", `${mirror.symbol} is not a mirror token`);
     const fee = (await this.financial.get(TokenView, `tokens/${origin}`, {}, { signal })).policy?.fee;
-    return fee ? fee.flat + (units * BigInt(fee.basis_points)) / 10_000n : 0n;
+    return fee ? fee.flat_minor + (units * BigInt(fee.basis_points)) / 10_000n : 0n;
   }
 }
 

@@ -85,21 +85,29 @@ const CALLS = {
   holds: (filter) => collect(kanjo.holds(paged(filter))),
   outcomeOfKey: async ({ user, key }) => receipt(await kanjo.outcomeOfKey(user, key)),
   async statement({ wallet, ...options }) {
-    const { opening_balance, closing_balance, closing_available, entries } = await kanjo.statement(wallet, options);
+    const { opening_booked_minor, closing_booked_minor, closing_available_minor, entries } = await kanjo.statement(
+      wallet,
+      options,
+    );
     return {
-      opening: opening_balance,
-      closing: closing_balance,
-      available: closing_available,
+      opening: opening_booked_minor,
+      closing: closing_booked_minor,
+      available: closing_available_minor,
       entries: entries.length,
     };
   },
   async proveStatement({ wallet, ...options }) {
     const { opening, closing, lines } = (await kanjo.proveStatement(wallet, options)).fact;
     const entries = lines.filter((it) => isBooked(it.posting)).length;
-    return { opening: bookedBalance(opening), closing: bookedBalance(closing), available: closing.balance, entries };
+    return {
+      opening: bookedBalance(opening),
+      closing: bookedBalance(closing),
+      available: closing.balance_minor,
+      entries,
+    };
   },
   proveWallet: async ({ wallet }) =>
-    Object.fromEntries((await kanjo.proveWallet(wallet)).fact.states.map((it) => [it.token, it.balance])),
+    Object.fromEntries((await kanjo.proveWallet(wallet)).fact.states.map((it) => [it.token, it.balance_minor])),
   proveTransaction: async ({ id }) => (await kanjo.proveTransaction(id)).fact.receipt.result,
   subscribe(options) {
     const own = (subscription = { events: [], wanted: Infinity, stop: new AbortController() });
@@ -143,6 +151,7 @@ for await (const line of createInterface(process.stdin)) {
       .replace(/\B[A-Z]/g, "_$&")
       .toLowerCase();
     const { code, commonHeight: common_height, resumeAfter: resume_after } = error;
-    console.log(stringify({ error: { kind, code, common_height, resume_after } }));
+    const duplicate_of = error.duplicateOf ?? undefined;
+    console.log(stringify({ error: { kind, code, common_height, resume_after, duplicate_of } }));
   }
 }

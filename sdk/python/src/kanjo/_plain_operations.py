@@ -67,7 +67,7 @@ class PlainOperations(Operations[R]):
         operation = t.OperationIssue(
             token=self.kanjo.token(token).id,
             to=to,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
         )
         return self.add(operation, **options)
 
@@ -89,7 +89,7 @@ class PlainOperations(Operations[R]):
         operation = t.OperationRedeem(
             token=self.kanjo.token(token).id,
             from_=self.wallet if from_ is None else from_,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
         )
         return self.add(operation, **options)
 
@@ -143,12 +143,12 @@ class PlainOperations(Operations[R]):
             token=self.kanjo.token(token).id,
             from_=self.wallet if from_ is None else from_,
             to=to,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
             expires_ms=milliseconds(expires_at),
             agent=agent,
             linked=linked,
             reference=reference,
-            tolerance=self.kanjo.token(token).to_units(tolerance),
+            tolerance_minor=self.kanjo.token(token).to_units(tolerance),
         )
         return self.add(operation, **options)
 
@@ -434,7 +434,7 @@ class PlainOperations(Operations[R]):
         netting: t.NettingId,
         member: int,
         from_: t.WalletId | None = None,
-        amount_units: t.Amount,
+        amount_minor: t.Amount,
         **options: Unpack[Options],
     ) -> R:
         """Deposits into a member's confidential balance. Signed by the member.
@@ -443,13 +443,13 @@ class PlainOperations(Operations[R]):
             netting: The netting.
             member: Number of the member.
             from_: Paying wallet, which must be that of the member's account. Default: the author's wallet.
-            amount_units: The amount. It is in smallest units.
+            amount_minor: The amount. It is in smallest units.
         """
         operation = t.OperationPayIntoNetting(
             netting=netting,
             member=member,
             from_=self.wallet if from_ is None else from_,
-            amount=amount_units,
+            amount_minor=amount_minor,
         )
         return self.add(operation, **options)
 
@@ -459,7 +459,7 @@ class PlainOperations(Operations[R]):
         netting: t.NettingId,
         member: int,
         to: t.WalletId,
-        amount_units: t.Amount,
+        amount_minor: t.Amount,
         proof: bytes,
         **options: Unpack[Options],
     ) -> R:
@@ -469,14 +469,14 @@ class PlainOperations(Operations[R]):
             netting: The netting.
             member: Number of the member.
             to: Receiving wallet, which must be that of the member's account.
-            amount_units: The amount. It is in smallest units.
+            amount_minor: The amount. It is in smallest units.
             proof: Zero-knowledge proof that the balance covers the amount.
         """
         operation = t.OperationPayOutOfNetting(
             netting=netting,
             member=member,
             to=to,
-            amount=amount_units,
+            amount_minor=amount_minor,
             proof=proof,
         )
         return self.add(operation, **options)
@@ -587,7 +587,7 @@ class PlainOperations(Operations[R]):
             token=self.kanjo.token(token).id,
             from_=self.wallet if from_ is None else from_,
             to=to,
-            max_amount=None if max_amount is None else self.kanjo.token(token).to_units(max_amount),
+            max_amount_minor=None if max_amount is None else self.kanjo.token(token).to_units(max_amount),
         )
         return self.add(operation, **options)
 
@@ -989,7 +989,7 @@ class PlainOperations(Operations[R]):
             token=self.kanjo.token(token).id,
             from_=self.wallet if from_ is None else from_,
             to=to,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
             timeout_s=timeout_s,
         ))
         return self.add(operation, **options)
@@ -1094,7 +1094,7 @@ class PlainOperations(Operations[R]):
             bridge=bridge,
             token=self.kanjo.token(token).id,
             from_=self.wallet if from_ is None else from_,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
         ))
         return self.add(operation, **options)
 
@@ -1154,7 +1154,7 @@ class PlainOperations(Operations[R]):
         *,
         netting: t.NettingId,
         member: int,
-        amount_units: t.Amount,
+        amount_minor: t.Amount,
         blinding: t.Hash | None = None,
         **options: Unpack[Options],
     ) -> R:
@@ -1163,13 +1163,13 @@ class PlainOperations(Operations[R]):
         Args:
             netting: The netting.
             member: Number of the member.
-            amount_units: The member's balance, which can be zero. It is in smallest units.
+            amount_minor: The member's balance, which can be zero. It is in smallest units.
             blinding: The blinding factor with which `amount` opens the commitment to the balance.
         """
         operation = t.OperationCloseNettingAccount(
             netting=netting,
             member=member,
-            amount=amount_units,
+            amount_minor=amount_minor,
             blinding=blinding,
         )
         return self.add(operation, **options)
@@ -1215,7 +1215,7 @@ class PlainOperations(Operations[R]):
         operation = t.OperationRequestPayment(
             token=self.kanjo.token(token).id,
             to=self.wallet if to is None else to,
-            amount=self.kanjo.token(token).to_units(amount),
+            amount_minor=self.kanjo.token(token).to_units(amount),
             expires_ms=milliseconds(expires_at),
             reference=reference,
         )
@@ -1343,6 +1343,6 @@ class PlainOperations(Operations[R]):
         operation = t.OperationConfirmSettlement(
             token=self.kanjo.token(token).id,
             other=self.kanjo.token(other).id,
-            settled=self.kanjo.token(token).to_units(settled),
+            settled_minor=self.kanjo.token(token).to_units(settled),
         )
         return self.add(operation, **options)

@@ -106,7 +106,12 @@ class Queries(ABC):
         unit, path = self.token(token), f"/v1/wallets/{checked('WalletId', wallet)}"
         for held in self._transport.read(t.WalletView, path, {"from_token": unit.id}).balances:
             if held.token == unit.id:
-                units = held.balance - held.overdraft, held.reserved, held.available, held.booked
+                units = (
+                    held.balance_minor - held.overdraft_minor,
+                    held.reserved_minor,
+                    held.available_minor,
+                    held.booked_minor,
+                )
                 balance, reserved, available, booked = map(unit.from_units, units)
                 freezes = tuple(held.freezes)
                 return Balance(unit, balance, reserved, available, booked, held.frozen, freezes)
@@ -228,8 +233,8 @@ class Queries(ABC):
             "token": token and token.id,
             "from_ms": since and milliseconds(since),
             "to_ms": until and milliseconds(until),
-            "min_amount": units(filters.get("min_amount")),
-            "max_amount": units(filters.get("max_amount")),
+            "min_amount_minor": units(filters.get("min_amount")),
+            "max_amount_minor": units(filters.get("max_amount")),
             "limit": filters.get("page_size"),
         }
 
@@ -332,11 +337,11 @@ class Queries(ABC):
             check_statement_size(len(pages), count)
         return replace(
             pages[-1],
-            opening_balance=pages[0].opening_balance,
-            opening_reserved=pages[0].opening_reserved,
-            opening_available=pages[0].opening_available,
-            total_debits=sum(page.total_debits for page in pages),
-            total_credits=sum(page.total_credits for page in pages),
+            opening_booked_minor=pages[0].opening_booked_minor,
+            opening_reserved_minor=pages[0].opening_reserved_minor,
+            opening_available_minor=pages[0].opening_available_minor,
+            total_debits_minor=sum(page.total_debits_minor for page in pages),
+            total_credits_minor=sum(page.total_credits_minor for page in pages),
             entries=tuple(entry for page in pages for entry in page.entries),
             hold_entries=tuple(entry for page in pages for entry in page.hold_entries),
         )

@@ -222,7 +222,7 @@ class TransactionBuilder(PlainOperations["TransactionBuilder"]):
                 side=accruals.side,
                 counterparty=self._payer(counterparty),
                 terms=accruals.terms,
-                amount=accrual.amount,
+                amount_minor=accrual.amount_minor,
                 height=accruals.height,
             )
             self.add(operation)
@@ -236,8 +236,8 @@ class TransactionBuilder(PlainOperations["TransactionBuilder"]):
         condition = t.ConditionFeeAtMost(
             wallet=self._payer(from_),
             token=unit.id,
-            amount=unit.to_units(amount),
-            max_fee=unit.to_units(max_fee),
+            amount_minor=unit.to_units(amount),
+            max_fee_minor=unit.to_units(max_fee),
         )
         return self.require(condition)
 

@@ -10,11 +10,11 @@ def _closing_lines(report: t.TrialBalance) -> tuple[t.ClosingLine, ...]:
     """Returns the sums by account and category that are not zero, in the order of a close."""
     sums: dict[tuple[str, str], tuple[int, int]] = {}
     for line in report.lines:
-        if line.debit or line.credit:
+        if line.debit_minor or line.credit_minor:
             debit, credit = sums.get(key := (line.account, line.category or ""), (0, 0))
-            sums[key] = debit + line.debit, credit + line.credit
+            sums[key] = debit + line.debit_minor, credit + line.credit_minor
     return tuple(
-        t.ClosingLine(account=account, category=category, debit=debit, credit=credit)
+        t.ClosingLine(account=account, category=category, debit_minor=debit, credit_minor=credit)
         for (account, category), (debit, credit) in sorted(sums.items())
     )
 
@@ -52,4 +52,4 @@ def due_accruals(page: t.AccrualPage) -> list[t.Accrual]:
     One that overlaps another paid period stays, so that the ledger refuses it.
     """
     last = page.terms.period.last
-    return [it for it in page.accruals if it.amount and it.accrued_through != last]
+    return [it for it in page.accruals if it.amount_minor and it.accrued_through != last]

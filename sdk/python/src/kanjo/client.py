@@ -146,9 +146,7 @@ class Kanjo(Prover):
         submission = self._submitter.submission(transaction)
         with _reporting_doubt(submission):
             self._submitter.enqueue(submission)
-            if has_results(transaction):
-                return self._wait_for_results(submission)
-            return submission.future.result(self._wait_s)
+            return self._wait(submission)
 
     async def submit_async(self, transaction: Transaction) -> Receipt:
         """Works like `submit` without blocking the event loop. Cancellation is an interruption."""
@@ -156,21 +154,36 @@ class Kanjo(Prover):
         with _reporting_doubt(submission):
             self._submitter.enqueue(submission)
             outcome = asyncio.wait_for(asyncio.wrap_future(submission.future), self._wait_s)
-            if not has_results(transaction):
-                return await outcome
-            with suppress(FailedError):  # It is raised again below, with its reason.
-                await outcome
-            return await asyncio.to_thread(self._wait_for_results, submission)
+            try:
+                receipt = await outcome
+                if not has_results(transaction):
+                    return receipt
+            except FailedError as error:
+                if error.code not in ("reverted", "external_id_taken"):
+                    raise
+            # The rest reads from a node, which blocks.
+            return await asyncio.to_thread(self._wait, submission)
 
-    def _wait_for_results(self, submission: Submission) -> Receipt:
+    def _wait(self, submission: Submission) -> Receipt:
         try:
-            return self._with_results(submission.future.result(self._wait_s))
+            receipt = submission.future.result(self._wait_s)
         except FailedError as error:
-            if error.code != "reverted" or not (calls := self._with_results(error.receipt).calls):
-                raise
-            revert, operation = Revert(calls[0].output), error.failed_operation
+            raise self._explained(error) from None
+        return self._with_results(receipt) if has_results(submission.transaction) else receipt
+
+    def _explained(self, error: FailedError) -> FailedError:
+        """Adds why a contract reverted, or the original of a duplicate, if a node can be asked."""
+        receipt, operation = error.receipt, error.failed_operation
+        if error.code == "reverted" and (calls := self._with_results(receipt).calls):
+            revert = Revert(calls[0].output)
             detail = repr(revert.reason) if revert.reason else error.detail
-            raise FailedError(error.code, detail, error.receipt, operation, revert) from None
+            return FailedError(error.code, detail, receipt, operation, revert)
+        if error.code == "external_id_taken":
+            with suppress(KanjoError):
+                if original := self.transaction(receipt.id).duplicate_of:
+                    detail = f"this is a duplicate of {original}, which stands"
+                    return FailedError(error.code, detail, receipt, operation, None, original)
+        return error
 
     def _with_results(self, receipt: Receipt) -> Receipt:
         """Adds the calls and transfers. A failure to read them never changes the outcome."""

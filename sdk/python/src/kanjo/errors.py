@@ -85,12 +85,16 @@ class FailedError(KanjoError):
         receipt: Receipt,
         operation: int | None,
         revert: Revert | None = None,
+        duplicate_of: str | None = None,
     ) -> None:
         super().__init__(code, detail)
         self.receipt = receipt
         self.failed_operation = operation
         #: Why a contract reverted, if the code is `reverted` and the node could be asked.
         self.revert = revert
+        #: The transaction, user or wallet that already has the external id, if the code is
+        #: `external_id_taken` and the node could be asked. That original stands.
+        self.duplicate_of = duplicate_of
 
 
 class OutcomeUnknownError(KanjoError):

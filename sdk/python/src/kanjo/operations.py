@@ -95,7 +95,7 @@ def _portion(part: Part, token: Token) -> t.Portion:
         case None, Fraction() as share, False:
             return t.PortionShare(numerator=share.numerator, denominator=share.denominator)
         case amount, None, False if amount is not None:
-            return t.PortionAmount(value=token.to_units(amount))
+            return t.PortionAmountMinor(value=token.to_units(amount))
     raise InvalidArgumentError("a part needs one of an amount, a Fraction as share, and remainder")
 
 
@@ -132,7 +132,9 @@ class Operations(ABC, Generic[R]):
 
     def _leg(self, leg: Leg) -> t.Leg:
         token, units = self._units(leg.amount, leg.token)
-        return t.Leg(token=token, from_=leg.from_, to=leg.to, amount=units, reference=leg.reference)
+        return t.Leg(
+            token=token, from_=leg.from_, to=leg.to, amount_minor=units, reference=leg.reference
+        )
 
     def create_wallet(
         self, *, number: int, owner: t.UserId | None = None, **options: Unpack[LabelOptions]
@@ -159,7 +161,7 @@ class Operations(ABC, Generic[R]):
         (token, units), from_ = self._units(amount, token), self._payer(from_)
         other = token if payee_token is None else self.kanjo.token(payee_token).id
         operation: t.Operation = t.OperationTransfer(
-            token=token, from_=from_, to=to, amount=units, reference=reference
+            token=token, from_=from_, to=to, amount_minor=units, reference=reference
         )
         if other != token:
             operation = t.OperationInterbankTransfer(
@@ -167,7 +169,7 @@ class Operations(ABC, Generic[R]):
                 from_=from_,
                 payee_token=other,
                 to=to,
-                amount=units,
+                amount_minor=units,
                 reference=reference,
             )
         return self.add(operation, **options)
@@ -191,7 +193,7 @@ class Operations(ABC, Generic[R]):
         operation = t.OperationSplit(
             token=unit.id,
             from_=self._payer(from_),
-            amount=None if amount == "all" else unit.to_units(amount),
+            amount_minor=None if amount == "all" else unit.to_units(amount),
             parts=tuple(t.SplitPart(to=it.to, portion=_portion(it, unit)) for it in parts),
             reference=reference,
         )
@@ -215,23 +217,25 @@ class Operations(ABC, Generic[R]):
             token, units = self._units(amount, token)
         elif (to, amount, token) == (None, None, None):
             terms = self.kanjo.payment_request(request)
-            to, token, units = terms.to, terms.token, terms.amount
+            to, token, units = terms.to, terms.token, terms.amount_minor
         else:
             raise InvalidArgumentError("state all of `to`, `amount` and `token`, or none")
         operation = t.OperationPayRequest(
-            request=request, token=token, from_=self._payer(from_), to=to, amount=units
+            request=request, token=token, from_=self._payer(from_), to=to, amount_minor=units
         )
         return self.add(operation, **options)
 
     def increase_hold(self, *, hold: t.PendingId, amount: Amount, **options: Unpack[Options]) -> R:
         """Sets more money aside for a hold of which the author is the payer."""
         token, units = self._units_of_hold(amount, hold)
-        return self.add(t.OperationIncreaseHold(pending=hold, token=token, amount=units), **options)
+        return self.add(
+            t.OperationIncreaseHold(pending=hold, token=token, amount_minor=units), **options
+        )
 
     def decrease_hold(self, *, hold: t.PendingId, amount: Amount, **options: Unpack[Options]) -> R:
         """Returns a part of a hold to the payer."""
         _, units = self._units_of_hold(amount, hold)
-        return self.add(t.OperationDecreaseHold(pending=hold, amount=units), **options)
+        return self.add(t.OperationDecreaseHold(pending=hold, amount_minor=units), **options)
 
     def capture(
         self,
@@ -246,7 +250,9 @@ class Operations(ABC, Generic[R]):
         The rest returns to the payer, unless `keep_rest` keeps it on hold for further captures.
         """
         units = None if amount is None else self._units_of_hold(amount, hold)[1]
-        return self.add(t.OperationPost(pending=hold, amount=units, keep_rest=keep_rest), **options)
+        return self.add(
+            t.OperationPost(pending=hold, amount_minor=units, keep_rest=keep_rest), **options
+        )
 
     def refund(
         self,
@@ -280,7 +286,7 @@ class Operations(ABC, Generic[R]):
             token=paid.token,
             from_=paid.to,
             to=paid.from_,
-            amount=units,
+            amount_minor=units,
             reference=reference,
             evidence=from_json("bytes", paid.evidence),
         )
@@ -298,9 +304,9 @@ class Operations(ABC, Generic[R]):
         earlier = self.kanjo.transaction(first.id).transaction.body.operations if first else ()
         for operation in reversed(earlier):
             if isinstance(operation, t.OperationRefund) and operation.payment == paid.id:
-                return operation.amount
+                return operation.amount_minor
         # If nothing is left, the ledger's failure says why.
-        return paid.refundable or paid.amount
+        return paid.refundable_minor or paid.amount_minor
 
     def schedule(
         self,
@@ -322,7 +328,7 @@ class Operations(ABC, Generic[R]):
             token=token,
             from_=self._payer(from_),
             to=to,
-            amount=units,
+            amount_minor=units,
             first_ms=milliseconds(first_at),
             every=every,
             times=times,
@@ -363,7 +369,7 @@ class Operations(ABC, Generic[R]):
             t.ImportedEntry(
                 date=str(it.date),
                 side=it.side,
-                amount=unit.to_units(it.amount),
+                amount_minor=unit.to_units(it.amount),
                 reference=it.reference,
             )
             for it in entries
@@ -409,7 +415,7 @@ class Operations(ABC, Generic[R]):
         token, units = self._units(limit, token)
         terms = t.InterbankTerms(
             enabled=enabled,
-            limit=units,
+            limit_minor=units,
             settlement_token=self.kanjo.token(settlement_token).id,
             wallet=self._payer(wallet),
             mode=mode,

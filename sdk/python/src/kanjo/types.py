@@ -50,7 +50,7 @@ ContractFeePolicy: TypeAlias = Literal["exempt", "deduct", "refuse"]  # How a to
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Fee:
     "The fee that the payer pays on top of the amount."
-    flat: Amount  # Fixed part, in the token's smallest unit.
+    flat_minor: Amount  # Fixed part, in the token's smallest unit.
     basis_points: int  # Proportional part, in 1/10,000 of the amount, rounded down to the smallest unit.
     receiver: WalletId  # The wallet that receives the fee.
     contracts: ContractFeePolicy = 'refuse'  # How the fee treats contracts.
@@ -59,16 +59,16 @@ class Fee:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClassLimits:
     "The limits of one wallet class. `None` means no limit."
-    max_balance: Amount | None = None  # Maximum balance, including held funds.
-    max_payment: Amount | None = None  # Maximum amount of one payment, excluding its fee.
-    max_day: Amount | None = None  # Maximum total of all payments in one UTC day, excluding fees.
+    max_balance_minor: Amount | None = None  # Maximum balance, including held funds.
+    max_payment_minor: Amount | None = None  # Maximum amount of one payment, excluding its fee.
+    max_day_minor: Amount | None = None  # Maximum total of all payments in one UTC day, excluding fees.
 
 Amendments: TypeAlias = Literal["limits", "controls", "nothing"]  # The parts in which a later policy may be stricter than the charter, always after notice.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Policy:
     "The features and limits of a token. The default permits only issuing, redeeming and paying."
-    supply_cap: Amount | None = None  # Maximum of the supply (issued − redeemed) and the credit together.
+    supply_cap_minor: Amount | None = None  # Maximum of the supply (issued − redeemed) and the credit together.
     freezable: bool = False  # Whether the freezer may freeze wallets, users and the token.
     reversal: ReversalRule | None = None  # The rule for reversals; `None` if payments are irreversible.
     fee: Fee | None = None  # The fee per payment.
@@ -101,14 +101,14 @@ class ConditionBalanceAtLeast:
     "The wallet's balance is at least `amount`. Held funds do not count, and an overdrawn wallet has a balance of zero."
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
-    amount: Amount  # The minimum balance.
+    amount_minor: Amount  # The minimum balance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtMost:
     "The wallet's balance, excluding held funds, is at most `amount`."
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
-    amount: Amount  # The maximum balance.
+    amount_minor: Amount  # The maximum balance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionStateIs:
@@ -151,8 +151,8 @@ class ConditionFeeAtMost:
     "The fee for paying or holding `amount` from the wallet is at most `max_fee`. A token's fee cannot rise within a transaction."
     wallet: WalletId  # The paying wallet.
     token: TokenId  # The token.
-    amount: Amount  # The amount of the payment.
-    max_fee: Amount  # The maximum fee.
+    amount_minor: Amount  # The amount of the payment.
+    max_fee_minor: Amount  # The maximum fee.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionUserIs:
@@ -183,7 +183,7 @@ class Leg:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet; its owner must be a party.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
 BundleId: TypeAlias = str  # The id of a bundle whose approvals are collected on the ledger. Text form `kjb1…`.
 
@@ -242,7 +242,7 @@ PaymentId: TypeAlias = str  # The id of a payment: a posting of a transaction. T
 class PaymentPart:
     "An amount of a payment, or of another reversible posting."
     payment: PaymentId  # The transaction and the number of the posting.
-    amount: Amount | None = None  # The amount. If absent, the ledger determines it when the action executes, so that a party cannot void a proposal by refunding a cent.
+    amount_minor: Amount | None = None  # The amount. If absent, the ledger determines it when the action executes, so that a party cannot void a proposal by refunding a cent.
 Date: TypeAlias = str  # A day without a time zone. Its text is `YYYY-MM-DD`, and its binary form the `u32` `YYYYMMDD`.
 ClaimId: TypeAlias = str  # The id of a claim that a reversal left on a wallet. Text form `kjc1…`.
 
@@ -263,22 +263,22 @@ class ClosingLine:
     "A line of a closed trial balance: the accounts of one kind and category."
     account: str  # The kind of the accounts: `balance`, `reserved`, `issuance` or `netting`.
     category: str  # The wallets' category; empty for accounts that belong to no wallet.
-    debit: Amount  # The sum of the debit balances.
-    credit: Amount  # The sum of the credit balances.
+    debit_minor: Amount  # The sum of the debit balances.
+    credit_minor: Amount  # The sum of the credit balances.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionIssue:
     "Mints new money. Requires the issuer role."
     token: TokenId  # The token.
     to: WalletId  # The receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionRedeem:
     "Burns money. Requires the issuer role, and the approval of the wallet's owner."
     token: TokenId  # The token.
     from_: WalletId  # The paying wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionFreeze:
@@ -302,8 +302,8 @@ class AdminActionSetTerms:
     wallet: WalletId  # The wallet.
     approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
     class_: int  # The wallet's class, below `CLASSES_MAX`.
-    credit: Amount  # Credit limit: the maximum overdraft.
-    floor: Amount  # Minimum balance that must remain in the wallet.
+    credit_minor: Amount  # Credit limit: the maximum overdraft.
+    floor_minor: Amount  # Minimum balance that must remain in the wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AdminActionReverse:
@@ -345,7 +345,7 @@ class AdminActionSeize:
     token: TokenId  # The token.
     from_: WalletId  # The wallet that the money is taken from.
     to: WalletId  # The receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     loss: Loss | None = None  # The payment or claim that it makes good, and against which it counts. The receiving wallet must be its payer or creditor.
     value_date: Date | None = None  # The date for which it counts in the books, not before that of a payment that it makes good. It also requires the accountant role. If absent, it is the date of the block.
 
@@ -378,7 +378,7 @@ class AdminActionBook:
     token: TokenId  # The token.
     from_: WalletId  # The wallet that is debited.
     to: WalletId  # The wallet that is credited.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     value_date: Date | None = None  # The date for which it counts in the books. If absent, the day on which it is executed.
 
 AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReinstate | AdminActionClosePeriod | AdminActionCancelClaim | AdminActionBook  # An administrative action, which requires a role.
@@ -400,14 +400,14 @@ class ActionRequest:
 class TokenAmount:
     "An amount of a token."
     token: TokenId  # The token.
-    amount: Amount  # The amount, in the token's smallest unit.
+    amount_minor: Amount  # The amount, in the token's smallest unit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SupplyChange:
     "The supply of a token after a block that changed it."
     token: TokenId  # The token.
-    issued: Amount  # Total ever issued.
-    redeemed: Amount  # Total ever redeemed.
+    issued_minor: Amount  # Total ever issued.
+    redeemed_minor: Amount  # Total ever redeemed.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SubBlock:
@@ -468,11 +468,11 @@ class Receipt:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class StateExtra:
     "The optional amounts of a wallet state besides its balance. Omitted if all are zero."
-    reserved: Amount  # Amount on hold; not included in the balance.
-    overdraft: Amount  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
-    claims: Amount  # Sum of the open claims that the wallet owes.
+    reserved_minor: Amount  # Amount on hold; not included in the balance.
+    overdraft_minor: Amount  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    claims_minor: Amount  # Sum of the open claims that the wallet owes.
     day: int  # The UTC day (days since 1970-01-01) that `paid_today` refers to; zero if that amount is zero.
-    paid_today: Amount  # Amount paid and held on that day. Tracked only if the token has a daily limit.
+    paid_today_minor: Amount  # Amount paid and held on that day. Tracked only if the token has a daily limit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WalletStateRecord:
@@ -480,7 +480,7 @@ class WalletStateRecord:
     wallet: WalletId  # The wallet.
     token: TokenId  # The token.
     version: int  # Version number, starting at 1.
-    balance: Amount  # The balance, excluding held funds.
+    balance_minor: Amount  # The balance, excluding held funds.
     extra: StateExtra | None = None  # Held funds, overdraft, claims and daily total; `None` if all are zero.
     previous: Hash  # Hash of the previous version, or zero.
     transaction: Hash  # Hash of the record of the transaction that created this version.
@@ -597,7 +597,7 @@ class Posting:
     token: TokenId  # The token.
     from_: Account  # The account that is debited.
     to: Account  # The account that is credited.
-    amount: Amount  # The amount; never zero.
+    amount_minor: Amount  # The amount; never zero.
     reference: str  # The payment's reference, or empty.
     item: Item | None = None  # The object that caused the posting, if any.
     value_date: Date | None = None  # The date for which it counts in the books. If absent, that is the date of its block.
@@ -1324,7 +1324,7 @@ class ZoneOperationCharge:
     client: ClientId  # The client of the business zone.
     token: TokenId  # The token.
     owner: UserId  # The owner of both wallets.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneOperationRecall:
@@ -1332,7 +1332,7 @@ class ZoneOperationRecall:
     client: ClientId  # The client of the business zone.
     token: TokenId  # The token.
     owner: UserId  # The owner of both wallets.
-    amount: Amount | None = None  # The amount; the whole balance if absent.
+    amount_minor: Amount | None = None  # The amount; the whole balance if absent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneOperationSync:
@@ -1356,8 +1356,8 @@ class ZoneOperationOrder:
     token: TokenId  # The mirror token.
     payer: UserId  # The payer, by its id in the financial zone.
     payee: Payee  # The receiver.
-    amount: Amount  # The amount.
-    max_fee: Amount = 0  # The greatest fee that the payer accepts. It is held with the amount.
+    amount_minor: Amount  # The amount.
+    max_fee_minor: Amount = 0  # The greatest fee that the payer accepts. It is held with the amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent in both zones.
     goods: List[Leg] = ()  # At most `GOODS_MAX` payments in this ledger's own tokens, which are made if and only if the financial zone pays.
     payee_token: TokenId | None = None  # The token of the payee's bank, by its id in the financial zone. By default it is the payer's, unless the payee is a user who has bound just one token, and not that one.
@@ -1414,8 +1414,8 @@ class BridgeSigners:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeLimits:
     "The limits of one token on one bridge."
-    daily: Amount  # What may cross in each direction at once, and then per day. Zero pauses the token.
-    minimum: Amount = 0  # The smallest outbound transfer. Each one costs a relayer gas.
+    daily_minor: Amount  # What may cross in each direction at once, and then per day. Zero pauses the token.
+    minimum_minor: Amount = 0  # The smallest outbound transfer. Each one costs a relayer gas.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ForeignBlock:
@@ -1465,7 +1465,7 @@ class BridgeOperationSend:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet, which also gets any refund.
     to: Address  # The receiver on the foreign chain.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     timeout_s: int  # The transfer is refunded unless it arrives within this many seconds: 1 … 604,800.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1499,7 +1499,7 @@ class BridgeOperationCover:
     bridge: BridgeId  # The bridge.
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
-    amount: Amount  # The amount, which is at most the shortfall.
+    amount_minor: Amount  # The amount, which is at most the shortfall.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeOperationClaim:
@@ -1510,7 +1510,7 @@ class BridgeOperationClaim:
 BridgeOperation: TypeAlias = BridgeOperationRegister | BridgeOperationSetSigners | BridgeOperationAllow | BridgeOperationListGuest | BridgeOperationSend | BridgeOperationRelay | BridgeOperationHalt | BridgeOperationRewind | BridgeOperationResume | BridgeOperationCover | BridgeOperationClaim  # An operation on a bridge.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class PortionAmount:
+class PortionAmountMinor:
     "Exactly this amount."
     value: Amount
 
@@ -1520,7 +1520,7 @@ class PortionShare:
     numerator: int  # At least 1.
     denominator: int  # At least the numerator. The shares of a split need a common denominator below 2^32.
 
-Portion: TypeAlias = Literal["remainder"] | PortionAmount | PortionShare  # How much of a split one payee receives.
+Portion: TypeAlias = Literal["remainder"] | PortionAmountMinor | PortionShare  # How much of a split one payee receives.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SplitPart:
@@ -1533,7 +1533,7 @@ class ImportedEntry:
     "An entry of a wallet in the ledger from which it is moved in."
     date: Date  # The value date.
     side: Side  # `credit` if money arrived in the wallet, `debit` if it left.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str = ''  # Reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1547,7 +1547,7 @@ SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConf
 class InterbankTerms:
     "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
     enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
-    limit: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
+    limit_minor: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
     settlement_token: TokenId  # The token in which the banks settle.
     wallet: WalletId  # The wallet from and to which this bank settles.
     mode: SettlementMode  # How the banks settle.
@@ -1579,14 +1579,14 @@ class OperationIssue:
     "Mints new money. Signed by the issuer."
     token: TokenId  # The token.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationRedeem:
     "Burns money. Signed by the issuer, who must own the wallet."
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationTransfer:
@@ -1594,7 +1594,7 @@ class OperationTransfer:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent, so it must not contain personal data.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1619,18 +1619,18 @@ class OperationReserve:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount to set aside.
+    amount_minor: Amount  # The amount to set aside.
     expires_ms: int  # Last ledger time at which the payment can be captured. The funds are released after that.
     agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
     linked: bool = False  # Links this hold to the previous one in the transaction, so that they are captured or released together.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
-    tolerance: Amount = 0  # How much the agent may capture beyond the hold, such as a tip. It is not set aside, so that capture can be declined. A chain has no tolerance.
+    tolerance_minor: Amount = 0  # How much the agent may capture beyond the hold, such as a tip. It is not set aside, so that capture can be declined. A chain has no tolerance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPost:
     "Captures a hold and its whole chain. Signed by its agent."
     pending: PendingId  # The first payment of the chain.
-    amount: Amount | None = None  # The amount to capture; all that is on hold if absent.
+    amount_minor: Amount | None = None  # The amount to capture; all that is on hold if absent.
     keep_rest: bool = False  # Keeps the rest on hold for further captures. By default it is released.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1662,7 +1662,7 @@ class OperationSchedule:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Amount of each payment.
+    amount_minor: Amount  # Amount of each payment.
     first_ms: int  # First due date, as ledger time.
     every: Recurrence | None = None  # The period; absent for a one-off payment.
     times: int | None = None  # Total number of due dates; unlimited if absent. Requires `every`.
@@ -1728,7 +1728,7 @@ class OperationPayInterest:
     side: Side  # `credit` if the wallet earns interest on its credit balances, `debit` if it is charged on its debit balances.
     counterparty: WalletId  # The wallet that pays or receives the interest.
     terms: InterestTerms  # The period, rate, day count and rounding rule.
-    amount: Amount  # The interest.
+    amount_minor: Amount  # The interest.
     height: int  # The height at which it was computed. The operation fails if an entry of the wallet was back-dated since.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1781,7 +1781,7 @@ class OperationPayIntoNetting:
     netting: NettingId  # The netting.
     member: int  # Number of the member.
     from_: WalletId  # Paying wallet, which must be that of the member's account.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationPayOutOfNetting:
@@ -1789,7 +1789,7 @@ class OperationPayOutOfNetting:
     netting: NettingId  # The netting.
     member: int  # Number of the member.
     to: WalletId  # Receiving wallet, which must be that of the member's account.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     proof: bytes  # Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1825,7 +1825,7 @@ class OperationLimitNetting:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
-    max_amount: Amount | None = None  # The limit; absent to lift it.
+    max_amount_minor: Amount | None = None  # The limit; absent to lift it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetQuota:
@@ -1889,7 +1889,7 @@ class OperationRefund:
     token: TokenId  # The payment's token.
     from_: WalletId  # The wallet that received the payment.
     to: WalletId  # The wallet that made the payment.
-    amount: Amount  # The amount, which with earlier refunds must not exceed the payment.
+    amount_minor: Amount  # The amount, which with earlier refunds must not exceed the payment.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
     evidence: bytes  # Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
 
@@ -1949,7 +1949,7 @@ class OperationCloseNettingAccount:
     "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`."
     netting: NettingId  # The netting.
     member: int  # Number of the member.
-    amount: Amount  # The member's balance, which can be zero.
+    amount_minor: Amount  # The member's balance, which can be zero.
     blinding: Hash | None = None  # The blinding factor with which `amount` opens the commitment to the balance.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1957,13 +1957,13 @@ class OperationIncreaseHold:
     "Sets more money aside for an open hold. Signed by the owner of the paying wallet."
     pending: PendingId  # The hold, which must not be in a chain.
     token: TokenId  # The hold's token.
-    amount: Amount  # The amount to add.
+    amount_minor: Amount  # The amount to add.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationDecreaseHold:
     "Releases a part of an open hold. Signed by its agent."
     pending: PendingId  # The hold, which must not be in a chain.
-    amount: Amount  # The amount to release. If nothing is left, the hold ends.
+    amount_minor: Amount  # The amount to release. If nothing is left, the hold ends.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationExtendHold:
@@ -1976,7 +1976,7 @@ class OperationSplit:
     "Pays several wallets at once. Each part is a payment with its own fee, and the limit per payment applies to their total. Signed by the owner of the paying wallet."
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
-    amount: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
+    amount_minor: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
     parts: List[SplitPart]  # 1 … `split::PARTS_MAX` payees. A part that comes to zero is left out.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
 
@@ -1985,7 +1985,7 @@ class OperationRequestPayment:
     "Creates a payment request, which anyone who knows its id can pay once. Signed by the owner of the receiving wallet."
     token: TokenId  # The token.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     expires_ms: int  # Last ledger time at which it can be paid.
     reference: str = ''  # The payment's reference, of at most 64 bytes. It is public and permanent.
 
@@ -1996,7 +1996,7 @@ class OperationPayRequest:
     token: TokenId  # The request's token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # The request's receiving wallet.
-    amount: Amount  # The request's amount.
+    amount_minor: Amount  # The request's amount.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationCancelRequest:
@@ -2057,7 +2057,7 @@ class OperationInterbankTransfer:
     from_: WalletId  # Paying wallet.
     payee_token: TokenId  # The token of the payee's bank.
     to: WalletId  # Receiving wallet. It can be the paying one.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2071,7 +2071,7 @@ class OperationConfirmSettlement:
     "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet."
     token: TokenId  # The creditor's token.
     other: TokenId  # The debtor's token.
-    settled: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
+    settled_minor: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
 
 Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationInterbankTransfer | OperationNetInterbank | OperationConfirmSettlement  # One operation of a transaction.
 
@@ -2139,8 +2139,8 @@ class TokenRules:
     charter: Policy  # The policy at creation, which bounds every later policy.
     policy: Policy  # The policy in force, unless `coming` has taken effect.
     scheduled_policy: ScheduledPolicy | None = None  # An announced policy change.
-    credit: Amount  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
-    credit_peak: Amount  # The highest that `credit` has been.
+    credit_minor: Amount  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft.
+    credit_peak_minor: Amount  # The highest that `credit` has been.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TokenRecord:
@@ -2151,8 +2151,8 @@ class TokenRecord:
     name: str  # Long name.
     decimals: int  # Decimal places.
     issuer: UserId  # The user who issues and redeems the token.
-    issued: Amount  # Total ever issued.
-    redeemed: Amount  # Total ever redeemed.
+    issued_minor: Amount  # Total ever issued.
+    redeemed_minor: Amount  # Total ever redeemed.
     rules: TokenRules | None = None  # Charter and policy; absent if the charter is the default policy.
     previous: Hash  # Hash of the previous version, or zero.
     transaction: Hash  # Hash of the record of the transaction that created this version.
@@ -2180,8 +2180,8 @@ class PendingRecord:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount after all increases and decreases, including what has been captured.
-    fee: Amount  # The additional amount for the fee, including what has been paid.
+    amount_minor: Amount  # The amount after all increases and decreases, including what has been captured.
+    fee_minor: Amount  # The additional amount for the fee, including what has been paid.
     created_ms: int  # Ledger time of creation.
     expires_ms: int  # Last ledger time at which the payment can be captured.
     agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
@@ -2189,14 +2189,14 @@ class PendingRecord:
     members: List[PendingId]  # The other payments of the chain. Set only in the first payment.
     reference: str  # Payment reference.
     status: PendingStatus  # The current status.
-    tolerance: Amount  # How much the last capture may exceed what is on hold.
-    captured: Amount  # The part of `amount` that has been captured.
-    fee_paid: Amount  # The part of `fee` that has been paid.
-    counted: Amount  # The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards the payer's limit for that day.
+    tolerance_minor: Amount  # How much the last capture may exceed what is on hold.
+    captured_minor: Amount  # The part of `amount` that has been captured.
+    fee_paid_minor: Amount  # The part of `fee` that has been paid.
+    counted_minor: Amount  # The part of `amount` that was set aside on the day of `counted_ms`, and so counts towards the payer's limit for that day.
     counted_ms: int  # Ledger time at which money was last set aside.
     changes: int  # Number of changes after which it stayed open.
     disputed: bool  # Whether the payer revoked its standing authority between the first version and this one.
-    taken: Amount  # How much seizures and reversals have taken of what was on hold, without its fee.
+    taken_minor: Amount  # How much seizures and reversals have taken of what was on hold, without its fee.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BundleParty:
@@ -2236,7 +2236,7 @@ class ScheduleRecord:
     token: TokenId  # The token.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # Amount of each payment.
+    amount_minor: Amount  # Amount of each payment.
     first_ms: int  # First due date, as ledger time.
     every: Recurrence | None = None  # The period; absent for a one-off payment.
     times: int | None = None  # Total number of due dates; unlimited if absent.
@@ -2303,8 +2303,8 @@ class TermsRecord:
     links: Links  # Version and hash links.
     approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
     class_: int  # The wallet's class.
-    credit: Amount  # Credit limit: the maximum overdraft.
-    floor: Amount  # Minimum balance that must remain in the wallet.
+    credit_minor: Amount  # Credit limit: the maximum overdraft.
+    floor_minor: Amount  # Minimum balance that must remain in the wallet.
     action: ActionId  # The action that set these terms.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2327,8 +2327,8 @@ class FreezeRecord:
 class ReversalMove:
     "The effect on one wallet of reversing one transaction."
     wallet: WalletId  # The wallet.
-    taken: Amount  # Amount that the transaction had credited to the wallet and that is clawed back.
-    given: Amount  # Amount that the transaction had debited from the wallet and that is refunded.
+    taken_minor: Amount  # Amount that the transaction had credited to the wallet and that is clawed back.
+    given_minor: Amount  # Amount that the transaction had debited from the wallet and that is refunded.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ReversalRecord:
@@ -2349,10 +2349,10 @@ class ClaimRecord:
     token: TokenId  # The token.
     debtor: WalletId  # The wallet that owes.
     creditor: WalletId  # The wallet that is owed.
-    amount: Amount  # The original amount.
-    paid: Amount  # Amount repaid so far.
+    amount_minor: Amount  # The original amount.
+    paid_minor: Amount  # Amount repaid so far.
     action: ActionId  # The reversal action that created the claim.
-    cancelled: Amount  # The amount that is no longer owed, because it was cancelled, seized or reinstated.
+    cancelled_minor: Amount  # The amount that is no longer owed, because it was cancelled, seized or reinstated.
     payment: PaymentId | None = None  # The payment that the debtor must return. It is absent if the debtor got the money through other payments of the same reversal.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2481,7 +2481,7 @@ class NettingRecord:
     context: Hash  # Digest of the members' off-ledger agreement.
     members: int  # Number of members.
     timeouts: NettingTimeouts  # Time limits of each round.
-    held: Amount  # Total funds of all members.
+    held_minor: Amount  # Total funds of all members.
     round: int  # Number of rounds opened so far.
     opened_ms: int  # Ledger time at which the latest round opened.
     message_counts: List[int]  # Number of messages that each member has posted in the latest round.
@@ -2524,8 +2524,8 @@ class NettingLimit:
     from_: WalletId  # The wallet that the limit applies to.
     to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
     links: Links  # Version and hash links.
-    max_amount: Amount | None = None  # The limit as set; `None` if it was lifted.
-    remaining: Amount  # The remaining allowance: the limit minus payments made since, plus payments received.
+    max_amount_minor: Amount | None = None  # The limit as set; `None` if it was lifted.
+    remaining_minor: Amount  # The remaining allowance: the limit minus payments made since, plus payments received.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Quotas:
@@ -2611,11 +2611,11 @@ class RefundRecord:
     token: TokenId  # The token.
     payer: WalletId  # The wallet that made the payment.
     payee: WalletId  # The wallet that received the payment.
-    paid: Amount  # The amount of the payment, without its fee.
-    refunded: Amount  # The sum of its refunds, without those that were reversed.
-    reversed: Amount  # The sum of its reversals, also along a trail, without what was reinstated.
-    seized: Amount  # The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
-    unrecovered: Amount  # The part of `reversed` that the payee has not paid: its open claims, and cancelled ones.
+    paid_minor: Amount  # The amount of the payment, without its fee.
+    refunded_minor: Amount  # The sum of its refunds, without those that were reversed.
+    reversed_minor: Amount  # The sum of its reversals, also along a trail, without what was reinstated.
+    seized_minor: Amount  # The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
+    unrecovered_minor: Amount  # The part of `reversed` that the payee has not paid: its open claims, and cancelled ones.
     claims: List[ClaimId]  # Its open claims, oldest first.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2716,8 +2716,8 @@ class ZonePermitRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ZoneTotals:
     "All that entered and left a zone wallet other than by its zone's orders. Both sums are modulo 2¹²⁸, so that they can never stop a recall."
-    put_in: Amount  # Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
-    taken_out: Amount  # Recalls, refunds, and what reversals and claims took.
+    put_in_minor: Amount  # Charges, interest, refunds, orders from other banks, and what reversals and claims returned.
+    taken_out_minor: Amount  # Recalls, refunds, and what reversals and claims took.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SyncStatusDue:
@@ -2764,7 +2764,7 @@ class MirrorBalance:
     origin: TokenId  # The token's id in the financial zone.
     sequence: int  # The sequence of the newest sync that was applied.
     totals: ZoneTotals  # The totals of that sync.
-    shortfall: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
+    shortfall_minor: Amount  # What was taken out in the financial zone but was not in the mirror wallet's balance. The next money to arrive covers it, so if it is positive, the balance is zero.
     is_bound: bool  # False if the owner has unbound the zone wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2865,7 +2865,7 @@ class BridgeRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BridgeUsage:
     "The used part of a token bucket that refills by its daily limit per day."
-    used: Amount  # The amount that counted against the limit at `at_ms`.
+    used_minor: Amount  # The amount that counted against the limit at `at_ms`.
     at_ms: int  # Ledger time of the last transfer.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2884,9 +2884,9 @@ class BridgeTokenRecord:
     limits: BridgeLimits  # The limits.
     outbound: BridgeUsage  # The use of the outbound limit.
     inbound: BridgeUsage  # The use of the inbound limit.
-    in_flight: Amount  # The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed refunds.
-    unclaimed: Amount  # The sum of the unclaimed refunds.
-    shortfall: Amount  # What forks have left without backing, and nobody has covered.
+    in_flight_minor: Amount  # The part of the escrow that belongs to outbound transfers in flight, and to their unclaimed refunds.
+    unclaimed_minor: Amount  # The sum of the unclaimed refunds.
+    shortfall_minor: Amount  # What forks have left without backing, and nobody has covered.
     erased: List[ErasedDeposit]  # The newest erased deposits, oldest first.
 
 BridgeDirection: TypeAlias = Literal["outbound", "inbound"]  # The direction of a transfer.
@@ -2902,7 +2902,7 @@ class BridgeTransferRecord:
     token: TokenId | None = None  # The token.
     wallet: WalletId | None = None  # The sender or receiver on this ledger.
     address: Address  # The receiver or sender on the foreign chain.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     timeout_s: int  # The receiving chain's time from which it is refused, in seconds since 1970-01-01 UTC.
     result: ResultCode | None = None  # Absent while in flight; then `ok`, or the reason why the sender is refunded. A deposit that was paid and then erased has `foreign_fork`, until another packet takes its number.
     unclaimed: bool  # Whether its refund could not be paid, and waits in the escrow for a `claim`.
@@ -2926,7 +2926,7 @@ class PaymentRequestRecord:
     links: Links  # Version and hash links.
     token: TokenId  # The token.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str  # The reference that the payment gets.
     created_ms: int  # Ledger time of creation.
     expires_ms: int  # Last ledger time at which it can be paid.
@@ -2973,10 +2973,10 @@ class ClassificationRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OverdraftSpan:
     "The days on which a wallet can have been overdrawn, and by how much. This bounds the interest that can be charged without the owner's signature."
-    peak: Amount  # The highest overdraft, without the interest that was charged after it.
+    peak_minor: Amount  # The highest overdraft, without the interest that was charged after it.
     first: Date  # The first day.
     last: Date | None = None  # The last day; absent while the wallet is overdrawn.
-    debt_days: Amount  # At least the sum of the overdrafts on the days before `counted_until`, in smallest units times days, less the part on which interest has been charged.
+    debt_days_minor: Amount  # At least the sum of the overdrafts on the days before `counted_until`, in smallest units times days, less the part on which interest has been charged.
     counted_until: Date  # The first day that `debt_days` does not count.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -3014,8 +3014,8 @@ class CloseRecord:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InterbankFlow:
     "All payments so far in one direction between two banks."
-    total: Amount  # Their sum.
-    settled: Amount  # The part of the sum that the banks have settled.
+    total_minor: Amount  # Their sum.
+    settled_minor: Amount  # The part of the sum that the banks have settled.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InterbankRecord:
@@ -3099,7 +3099,7 @@ class GenesisWallet:
     "A wallet created by the genesis, with its initial balances."
     owner: str  # Name of the owning user.
     number: int = 0  # Wallet number among the owner's wallets.
-    balances: Mapping[str, Amount] = dataclasses.field(default_factory=dict)  # Amounts in smallest units by token symbol.
+    balances_minor: Mapping[str, Amount] = dataclasses.field(default_factory=dict)  # Amounts in smallest units by token symbol.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Genesis:
@@ -3538,10 +3538,10 @@ class TokenView:
     name: str  # Long name.
     decimals: int  # Decimal places.
     issuer: UserId  # The user who issues and redeems the token.
-    issued: Amount  # Total ever issued, in the smallest unit.
-    redeemed: Amount  # Total ever redeemed, in the smallest unit.
-    supply: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts.
-    credit: Amount = 0  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap.
+    issued_minor: Amount  # Total ever issued, in the smallest unit.
+    redeemed_minor: Amount  # Total ever redeemed, in the smallest unit.
+    supply_minor: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts.
+    credit_minor: Amount = 0  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap.
     policy: Policy = dataclasses.field(default_factory=Policy)  # The policy currently in force.
     charter: Policy = dataclasses.field(default_factory=Policy)  # The policy that the token was created with. No later policy may be stricter for holders.
     scheduled_policy: ScheduledPolicy | None = None  # A policy that has been announced but is not in force yet.
@@ -3647,8 +3647,8 @@ class TermsView:
     "The terms that the approver set for a wallet in one token."
     approved: bool  # Whether the wallet may receive payments if the token has an allow-list.
     class_: int  # The wallet's class.
-    credit: Amount  # Credit limit: the maximum overdraft.
-    floor: Amount  # Minimum balance that must remain in the wallet.
+    credit_minor: Amount  # Credit limit: the maximum overdraft.
+    floor_minor: Amount  # Minimum balance that must remain in the wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CategoryView:
@@ -3662,12 +3662,12 @@ class BalanceView:
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
-    balance: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
-    reserved: Amount = 0  # Amount on hold; not included in the balance.
-    overdraft: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
-    booked: SignedAmount  # The booked balance, as on a statement: the balance and the amount on hold, less the overdraft.
-    claims: Amount = 0  # Sum of the open claims that the wallet owes.
-    available: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
+    balance_minor: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
+    reserved_minor: Amount = 0  # Amount on hold; not included in the balance.
+    overdraft_minor: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    booked_minor: SignedAmount  # The booked balance, as on a statement: the balance and the amount on hold, less the overdraft.
+    claims_minor: Amount = 0  # Sum of the open claims that the wallet owes.
+    available_minor: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
     frozen: Direction | None = None  # Direction of the payments that active freezes of the wallet, its owner or the token block.
     freezes: List[FreezeView]  # Those freezes, each with its end.
     terms: TermsView | None = None  # The terms that the approver set for this wallet, if any.
@@ -3713,7 +3713,7 @@ class JournalEntry:
     decimals: int  # Decimal places of the token.
     account: AccountKind  # The account that changed.
     direction: Side  # `debit` if money left the account, `credit` if it arrived.
-    amount: Amount  # The amount; never zero.
+    amount_minor: Amount  # The amount; never zero.
     kind: PostingKind  # The rule that moved the money.
     counterparty: str  # The other side: a wallet id, a netting id, `issuance` or `clearing`. A hold and its release stay within the wallet.
     counterparty_token: TokenId | None = None  # The token of the counterparty's bank, if that is another one.
@@ -3725,9 +3725,9 @@ class JournalEntry:
     label: PaymentLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
     label_unavailable: bool = False  # Whether a label that the entry may inherit is in a block that the node could not read.
     is_booked: bool  # False if the posting only sets money aside or releases it, within one wallet.
-    booked: SignedAmount | None = None  # The wallet's booked balance after this entry, which includes its held funds; null without a wallet.
-    balance: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry, without its held funds; null without a wallet.
-    reserved: Amount | None = None  # The wallet's held funds after this entry; null without a wallet.
+    booked_minor: SignedAmount | None = None  # The wallet's booked balance after this entry, which includes its held funds; null without a wallet.
+    balance_minor: SignedAmount | None = None  # The wallet's balance less its overdraft after this entry, without its held funds; null without a wallet.
+    reserved_minor: Amount | None = None  # The wallet's held funds after this entry; null without a wallet.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionView:
@@ -3739,6 +3739,7 @@ class TransactionView:
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
     result: ResultCode  # `ok`, or the code of the failure.
     failed_operation: int | None = None  # Zero-based index of the operation that failed.
+    duplicate_of: str | None = None  # If it failed with `external_id_taken`: the transaction, user or wallet that has the external id. Only a client that may read the author gets it.
     transaction: SignedTransaction  # The signed transaction.
     record: Record  # The transaction record, which holds its hash links. `spent` needs the scope `read-all`.
     rows: List[Record]  # The record versions that the transaction created, as far as the client may read them.
@@ -3765,7 +3766,7 @@ class Activity:
 class Holder:
     "A wallet that holds a token."
     wallet: WalletId  # The wallet.
-    amount: Amount  # Its balance and its held funds, in the token's smallest unit.
+    amount_minor: Amount  # Its balance and its held funds, in the token's smallest unit.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class HolderPage:
@@ -3835,14 +3836,14 @@ class Statement:
     by: DateBasis  # The date by which the entries are selected. Either way they are in the order of booking.
     from_ms: int  # The start of the period, in milliseconds since 1970-01-01 UTC.
     to_ms: int  # The first millisecond after the period.
-    opening_balance: SignedAmount  # The booked balance at the start, which includes the held funds.
-    opening_reserved: Amount  # The held funds at the start.
-    opening_available: SignedAmount  # The booked balance less the held funds at the start, without any credit line or floor.
-    total_debits: Amount  # The sum of the booked debits.
-    total_credits: Amount  # The sum of the booked credits.
-    closing_balance: SignedAmount  # The booked balance at the end, which includes the held funds.
-    closing_reserved: Amount  # The held funds at the end.
-    closing_available: SignedAmount  # The booked balance less the held funds at the end, without any credit line or floor.
+    opening_booked_minor: SignedAmount  # The booked balance at the start, which includes the held funds.
+    opening_reserved_minor: Amount  # The held funds at the start.
+    opening_available_minor: SignedAmount  # The booked balance less the held funds at the start, without any credit line or floor.
+    total_debits_minor: Amount  # The sum of the booked debits.
+    total_credits_minor: Amount  # The sum of the booked credits.
+    closing_booked_minor: SignedAmount  # The booked balance at the end, which includes the held funds.
+    closing_reserved_minor: Amount  # The held funds at the end.
+    closing_available_minor: SignedAmount  # The booked balance less the held funds at the end, without any credit line or floor.
     entries: List[JournalEntry]  # The booked entries, oldest first. Their running balance is `booked`.
     hold_entries: List[JournalEntry]  # The entries that are not booked, oldest first: a credit of the account `reserved` where money was set aside, and of the account `balance` where it was released.
     is_final: bool  # Whether this is the last page and no entry can be added: the ledger has a block after the period or, by value date, the period is closed.
@@ -3856,7 +3857,7 @@ PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "re
 class PaymentStep:
     "One step in the timeline of a payment or hold."
     kind: PaymentStepKind  # What happened.
-    amount: Amount  # The amount of this step, without fees.
+    amount_minor: Amount  # The amount of this step, without fees.
     transaction_id: TransactionId  # The transaction that did it.
     height: int  # Height of its block.
     position: int  # Position of the transaction in the block.
@@ -3881,12 +3882,12 @@ class PaymentView:
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
     value_date: Date | None = None  # The value date, if the payment names one.
-    amount: Amount  # The amount, without the fee.
-    fee: Amount  # The fee that the payer paid on top, in its own token.
-    refunded: Amount  # The sum of the refunds so far.
-    refundable: Amount  # What is left to refund after all refunds and reversals so far.
-    reversed: Amount  # The sum of the reversals and of the seizures that made it good, without what was reinstated.
-    unrecovered: Amount  # The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
+    amount_minor: Amount  # The amount, without the fee.
+    fee_minor: Amount  # The fee that the payer paid on top, in its own token.
+    refunded_minor: Amount  # The sum of the refunds so far.
+    refundable_minor: Amount  # What is left to refund after all refunds and reversals so far.
+    reversed_minor: Amount  # The sum of the reversals and of the seizures that made it good, without what was reinstated.
+    unrecovered_minor: Amount  # The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
     reference: str  # The reference, or empty.
     item: str | None = None  # The id of the hold, bundle or schedule that made the payment.
     label: PaymentLabel | None = None  # Its own or inherited label, if it has one that the client may read.
@@ -3915,13 +3916,13 @@ class HoldView:
     agent: UserId | None = None  # The user who captures or releases the hold; null for the owner of `to`.
     is_linked: bool  # Whether it is captured or released together with other holds.
     is_disputed: bool  # Whether it is open, and its payer or another in its chain has revoked its standing authority since. A capture then needs the signature of that payer or of an operator.
-    amount: Amount  # Its amount after all increases and decreases, including what was captured.
-    remaining: Amount  # The amount that is still on hold, without its fee; 0 once it has ended.
-    taken: Amount  # How much seizures and reversals have taken of what was on hold.
-    tolerance: Amount  # How much its last capture may exceed `remaining`.
-    captured: Amount  # The amount that was captured.
-    refunded: Amount  # The part of `captured` that was refunded.
-    reversed: Amount  # The part of `captured` that was reversed.
+    amount_minor: Amount  # Its amount after all increases and decreases, including what was captured.
+    remaining_minor: Amount  # The amount that is still on hold, without its fee; 0 once it has ended.
+    taken_minor: Amount  # How much seizures and reversals have taken of what was on hold.
+    tolerance_minor: Amount  # How much its last capture may exceed `remaining`.
+    captured_minor: Amount  # The amount that was captured.
+    refunded_minor: Amount  # The part of `captured` that was refunded.
+    reversed_minor: Amount  # The part of `captured` that was reversed.
     created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
     expires_ms: int  # The last time at which it can be captured.
     reference: str  # The reference, or empty.
@@ -3945,7 +3946,7 @@ class PaymentRequestView:
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
     to: WalletId  # The wallet that is to be paid, whose owner signed the request.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str  # The reference, or empty.
     created_ms: int  # The time of its creation, in milliseconds since 1970-01-01 UTC.
     expires_ms: int  # The last time at which it can be paid.
@@ -3961,18 +3962,18 @@ class DryRunMovement:
     from_: WalletId | None = None  # Paying wallet; null for an issuance.
     to: WalletId | None = None  # Receiving wallet; null for a redemption.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
-    amount: Amount  # The amount, without the fee. That of a release includes the fee that returns with it.
-    fee: Amount  # The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
+    amount_minor: Amount  # The amount, without the fee. That of a release includes the fee that returns with it.
+    fee_minor: Amount  # The fee that the paying wallet pays on top. A hold sets it aside, and its capture pays it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class DryRunBalance:
     "The state in which a transaction would leave a wallet, in one token."
     wallet: WalletId  # Wallet id.
     token: TokenId  # Token id.
-    balance: Amount  # The balance, excluding held funds.
-    reserved: Amount  # The amount on hold.
-    overdraft: Amount  # The amount by which the wallet is overdrawn.
-    claims: Amount  # The sum of the open claims that the wallet owes.
+    balance_minor: Amount  # The balance, excluding held funds.
+    reserved_minor: Amount  # The amount on hold.
+    overdraft_minor: Amount  # The amount by which the wallet is overdrawn.
+    claims_minor: Amount  # The sum of the open claims that the wallet owes.
     previous: Hash  # Hash of the wallet's present state, as the condition `state_is` takes it; zero for none.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -4009,17 +4010,17 @@ class TrialBalanceLine:
     category: str | None = None  # The wallets' category in the chart. Without books, it is that of their labels, or else of their owners' labels; null if neither has one.
     label: str | None = None  # For wallets that the books have not classified, the category of their labels, or else of their owners' labels.
     accounts: int  # The number of accounts whose balance is not zero.
-    debit: Amount  # The sum of the debit balances: assets, expenses and overdrafts, or the supply for `issuance`.
-    credit: Amount  # The sum of the credit balances: the money that the accounts hold.
+    debit_minor: Amount  # The sum of the debit balances: assets, expenses and overdrafts, or the supply for `issuance`.
+    credit_minor: Amount  # The sum of the credit balances: the money that the accounts hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CategoryTotal:
     "The balances of a category and all its descendants."
     category: str  # The category with all its levels.
     normal_side: Side  # Its normal side; `credit` without books.
-    debit: Amount  # The sum of the debit balances.
-    credit: Amount  # The sum of the credit balances.
-    balance: SignedAmount  # Their difference, which is positive on the normal side.
+    debit_minor: Amount  # The sum of the debit balances.
+    credit_minor: Amount  # The sum of the credit balances.
+    balance_minor: SignedAmount  # Their difference, which is positive on the normal side.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TrialBalance:
@@ -4036,8 +4037,8 @@ class TrialBalance:
     digest: Hash | None = None  # The digest to which the close of a period ending on `date` commits; null without a date or without books. It does not cover the division by `label`.
     closed_with: Hash | None = None  # The digest to which such a close has committed; null if there is none. If the two differ, the accountant has signed a wrong trial balance.
     is_from_close: bool  # Whether the lines are those that the close has recorded, because the blocks from which the node would compute them are pruned. They then have no `label`, and `accounts` is 0.
-    total_debit: Amount  # The sum of the debit balances.
-    total_credit: Amount  # The sum of the credit balances, which equals `total_debit`.
+    total_debit_minor: Amount  # The sum of the debit balances.
+    total_credit_minor: Amount  # The sum of the credit balances, which equals `total_debit`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CloseView:
@@ -4063,7 +4064,7 @@ class BooksView:
 class Accrual:
     "The interest on one wallet."
     wallet: WalletId  # The wallet.
-    amount: Amount  # The interest for the whole period, which can be zero.
+    amount_minor: Amount  # The interest for the whole period, which can be zero.
     accrued_through: Date | None = None  # The last day for which interest on this side was already paid. If that is in the period or after it, the ledger refuses to pay it.
     is_booked: bool  # Whether the last interest that was paid had exactly the requested period and terms.
 
@@ -4087,7 +4088,7 @@ class AgreementView:
     other_terms: InterbankTerms | None = None  # The other bank's terms; null if it has set none.
     sent: InterbankFlow  # The payments to the other bank's customers.
     received: InterbankFlow  # The payments from them.
-    unsettled: SignedAmount  # What the other bank owes this one, net; negative if this one is the debtor.
+    unsettled_minor: SignedAmount  # What the other bank owes this one, net; negative if this one is the debtor.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InterbankPosition:
@@ -4095,8 +4096,8 @@ class InterbankPosition:
     token: TokenId  # The bank's token.
     symbol: str  # Its symbol.
     decimals: int  # Its decimal places, which the other banks' tokens share.
-    supply: Amount  # Its supply: what the bank has issued against deposits, plus `net_position`.
-    net_position: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
+    supply_minor: Amount  # Its supply: what the bank has issued against deposits, plus `net_position`.
+    net_position_minor: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
     agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
 EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
@@ -4111,10 +4112,10 @@ class EventPayment:
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
     value_date: Date | None = None  # The value date, if the transaction names one; absent in `payment.refunded`.
-    amount: Amount  # The amount, without its fee.
+    amount_minor: Amount  # The amount, without its fee.
     reference: str | None = None  # Payment reference, or empty; null in `payment.refunded`.
     item: str | None = None  # The id of the hold, schedule, bundle, order, request or contract that made it; absent in `payment.refunded`.
-    returned: Amount | None = None  # In the events of refunds and reversals: how much of it has been refunded and reversed so far.
+    returned_minor: Amount | None = None  # In the events of refunds and reversals: how much of it has been refunded and reversed so far.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventMovement:
@@ -4126,7 +4127,7 @@ class EventMovement:
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
     value_date: Date | None = None  # The value date, if the transaction names one.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str  # Payment reference, or empty.
     item: str | None = None  # The id of the payment, action, claim or other object behind it.
 
@@ -4137,9 +4138,9 @@ class EventHold:
     token: TokenId  # Token id.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount of the hold, including what was captured, and without its fee.
-    captured: Amount  # The part of `amount` that was captured.
-    remaining: Amount  # The part of `amount` that is still on hold.
+    amount_minor: Amount  # The amount of the hold, including what was captured, and without its fee.
+    captured_minor: Amount  # The part of `amount` that was captured.
+    remaining_minor: Amount  # The part of `amount` that is still on hold.
     reference: str  # Payment reference, or empty.
     agent: UserId | None = None  # The user who may capture or release it; null for the receiving wallet's owner.
     expires_ms: int  # Last time at which it can be captured.
@@ -4148,7 +4149,7 @@ class EventHold:
 class EventHoldChange:
     "A declined capture or increase of a hold."
     hold: PendingId  # Hold id.
-    amount: Amount | None = None  # The amount to capture or add; null for all that is on hold.
+    amount_minor: Amount | None = None  # The amount to capture or add; null for all that is on hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPaymentRequest:
@@ -4156,7 +4157,7 @@ class EventPaymentRequest:
     id: PaymentRequestId  # Request id.
     token: TokenId  # Token id.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount.
+    amount_minor: Amount  # The amount.
     reference: str  # Payment reference, or empty.
     expires_ms: int  # Last time at which it can be paid.
 
@@ -4167,7 +4168,7 @@ class EventSchedule:
     token: TokenId  # Token id.
     from_: WalletId  # Paying wallet.
     to: WalletId  # Receiving wallet.
-    amount: Amount  # The amount of each payment.
+    amount_minor: Amount  # The amount of each payment.
     reference: str  # Payment reference, or empty.
     status: ScheduleStatus | None = None  # The status; null if it was declined.
     due_ms: int | None = None  # The due date of the latest attempt; null before the first.
@@ -4482,9 +4483,9 @@ class BindingView:
     token: TokenId  # Token id in this ledger.
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
-    balance: Amount  # Balance in the token's smallest unit.
-    reserved: Amount  # In a business zone: the amount held for accepted orders; not included in the balance.
-    shortfall: Amount  # In a business zone: what was recalled but could not be taken from the balance.
+    balance_minor: Amount  # Balance in the token's smallest unit.
+    reserved_minor: Amount  # In a business zone: the amount held for accepted orders; not included in the balance.
+    shortfall_minor: Amount  # In a business zone: what was recalled but could not be taken from the balance.
     is_bound: bool  # False if the owner has unbound it. Orders then neither pay from it nor to it.
     synced: bool | None = None  # In the financial zone: whether the business zone has confirmed the latest change.
     sync_error: ResultCode | None = None  # In the financial zone: why the last attempt to inform the business zone failed.
@@ -4510,9 +4511,9 @@ class Order:
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
-    amount: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
-    max_fee: Amount  # The greatest fee that the payer accepts.
-    fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
+    amount_minor: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
+    max_fee_minor: Amount  # The greatest fee that the payer accepts.
+    fee_minor: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
     reference: str  # Payment reference.
     goods: List[Leg]  # In the business zone: the payments in its own tokens that depend on this one.
     accepted_ms: int | None = None  # In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC.
@@ -4531,9 +4532,9 @@ class OrderView:
     payee: Payee  # The receiver, by its id in the financial zone.
     token: TokenId  # Token id in this ledger.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one, by its id in the financial zone.
-    amount: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
-    max_fee: Amount  # The greatest fee that the payer accepts.
-    fee: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
+    amount_minor: Amount  # Amount in the token's smallest unit. The fee of a contract's order is deducted from it once that is known.
+    max_fee_minor: Amount  # The greatest fee that the payer accepts.
+    fee_minor: Amount | None = None  # The fee that the financial zone charged, once it is known to have paid.
     reference: str  # Payment reference.
     goods: List[Leg]  # In the business zone: the payments in its own tokens that depend on this one.
     accepted_ms: int | None = None  # In the business zone: when it accepted the order, in milliseconds since 1970-01-01 UTC.
@@ -4542,8 +4543,8 @@ class OrderView:
     decimals: int  # Decimal places of the token.
     payee_symbol: str | None = None  # The symbol that `payee_token` has in this ledger; absent if it has no mirror here.
     payment: PaymentId | None = None  # In the financial zone: the payment that settled the order, by which it is refunded or reversed. Between banks, it is the leg in the payee's token.
-    refunded: Amount | None = None  # In the financial zone: the sum of that payment's refunds so far.
-    reversed: Amount | None = None  # In the financial zone: the sum of that payment's reversals so far.
+    refunded_minor: Amount | None = None  # In the financial zone: the sum of that payment's refunds so far.
+    reversed_minor: Amount | None = None  # In the financial zone: the sum of that payment's reversals so far.
     transaction_id: TransactionId  # Id of the transaction.
     height: int  # Height of its block.
     time_ms: int  # Time of that block, in milliseconds since 1970-01-01 UTC.

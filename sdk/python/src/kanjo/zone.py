@@ -187,7 +187,7 @@ class Zone:
         """Moves money into the zone. It can be spent there once it is `synced`."""
         unit = self.financial.token(token)
         operation = t.ZoneOperationCharge(
-            client=self.id, token=unit.id, owner=holder.user, amount=unit.to_units(amount)
+            client=self.id, token=unit.id, owner=holder.user, amount_minor=unit.to_units(amount)
         )
         return _submit(self.financial, holder, operation, options)
 
@@ -203,7 +203,7 @@ class Zone:
         unit = self.financial.token(token)
         units = None if amount is None else unit.to_units(amount)
         operation = t.ZoneOperationRecall(
-            client=self.id, token=unit.id, owner=holder.user, amount=units
+            client=self.id, token=unit.id, owner=holder.user, amount_minor=units
         )
         return _submit(self.financial, holder, operation, options)
 
@@ -295,7 +295,7 @@ class Zone:
             if error.code == "unknown_order":
                 return order
             raise
-        return replace(order, status=seen.status, result=seen.result, fee=seen.fee)
+        return replace(order, status=seen.status, result=seen.result, fee_minor=seen.fee_minor)
 
     def follow(self, order_id: t.OrderId, *, wait_s: float = _WAIT_S) -> t.OrderView:
         """Waits until an order is delivered or returned. After `wait_s`, it is still `accepted`."""
@@ -339,8 +339,10 @@ class Zone:
             token=unit.id,
             payer=payer.user,
             payee=t.PayeeUser(value=to) if str(to).startswith("kju") else t.PayeeWallet(value=to),
-            amount=units,
-            max_fee=self._quote_fee(unit, units) if max_fee is None else unit.to_units(max_fee),
+            amount_minor=units,
+            max_fee_minor=self._quote_fee(unit, units)
+            if max_fee is None
+            else unit.to_units(max_fee),
             reference=options.pop("reference", ""),
             goods=tuple(map(mirror._leg, options.pop("goods", ()))),
             payee_token=None if payee_token is None else self.financial.token(payee_token).id,
@@ -360,5 +362,5 @@ class Zone:
             if it.role == "mirror" and it.token == mirror.id:
                 token = self.financial._transport.read(t.TokenView, f"/v1/tokens/{it.origin}")
                 fee = token.policy.fee
-                return fee.flat + units * fee.basis_points // 10_000 if fee else 0
+                return fee.flat_minor + units * fee.basis_points // 10_000 if fee else 0
         raise InvalidArgumentError(f"{mirror.symbol} is not a mirror token")

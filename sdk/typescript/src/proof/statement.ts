@@ -13,12 +13,12 @@ import { ensure, recordHash } from "./rows.js";
 /** The two accounts of a wallet in one token, in smallest units. */
 export interface Balances {
   /** The balance less the overdraft, without the reserved funds. */
-  balance: bigint;
-  reserved: bigint;
+  balance_minor: bigint;
+  reserved_minor: bigint;
 }
 
 /** Returns the booked balance, which includes the reserved funds. */
-export const bookedBalance = ({ balance, reserved }: Balances): bigint => balance + reserved;
+export const bookedBalance = (it: Balances): bigint => it.balance_minor + it.reserved_minor;
 
 /** Returns whether a posting does more than set money aside or release it, within one wallet. */
 export function isBooked({ from, to }: Posting): boolean {
@@ -62,7 +62,10 @@ export interface VerifiedStatement {
 const stateHash = (state: WalletStateRecord) => recordHash({ table: "wallet_state", ...state });
 
 function balancesOf(state?: WalletStateRecord): Balances {
-  return { balance: (state?.balance ?? 0n) - (state?.extra?.overdraft ?? 0n), reserved: state?.extra?.reserved ?? 0n };
+  return {
+    balance_minor: (state?.balance_minor ?? 0n) - (state?.extra?.overdraft_minor ?? 0n),
+    reserved_minor: state?.extra?.reserved_minor ?? 0n,
+  };
 }
 
 /**
@@ -99,16 +102,18 @@ function linesOf({ state, journal: { postings, ...place } }: StatementVersion, b
   let after = before;
   for (const { number, posting } of postings.filter((it) => it.posting.token === state.token)) {
     for (const side of ["debit", "credit"] as const) {
-      const [account, change] = side === "debit" ? [posting.from, -posting.amount] : [posting.to, posting.amount];
-      const [name, owner] = Object.entries(account)[0] as [keyof Balances, unknown];
+      const [account, change] =
+        side === "debit" ? [posting.from, -posting.amount_minor] : [posting.to, posting.amount_minor];
+      const [kind, owner] = Object.entries(account)[0] as ["balance" | "reserved", unknown];
       // The wallet's account at another bank names it too, but within an object.
       if (owner !== state.wallet) continue;
+      const name = `${kind}_minor` as const;
       after = { ...after, [name]: after[name] + change };
       lines.push({ ...place, number, posting, side, after });
     }
   }
-  const { balance, reserved } = balancesOf(state);
-  const isExplained = after.balance === balance && after.reserved === reserved;
+  const { balance_minor, reserved_minor } = balancesOf(state);
+  const isExplained = after.balance_minor === balance_minor && after.reserved_minor === reserved_minor;
   ensure(isExplained, "journal_mismatch", `the postings do not explain version ${state.version}`);
   return lines;
 }

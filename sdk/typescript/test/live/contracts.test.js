@@ -97,7 +97,7 @@ test("a transfer over a bridge is proven to be in flight", async () => {
   await operator
     .transaction()
     .add({ type: "bridge", operation: { type: "register", name, chain_id: Date.now(), contract: to, signers } })
-    .add({ type: "bridge", operation: { type: "allow", bridge, token, limits: { daily: 100n } } })
+    .add({ type: "bridge", operation: { type: "allow", bridge, token, limits: { daily_minor: 100n } } })
     .submit();
   await assert.rejects(
     async () => operator.bridgeSend({ bridge, to: to.replace("5a", "6a"), amount: "7", token }),
@@ -105,6 +105,6 @@ test("a transfer over a bridge is proven to be in flight", async () => {
   );
   const { transfers } = await kanjo.account(await fundedKey()).bridgeSend({ bridge, to, amount: "7", token });
   const { transfer } = await kanjo.proveBridgeTransfer(bridge, transfers[0].sequence);
-  assert.deepEqual([transfer.amount, transfer.result], [7n, null]);
+  assert.deepEqual([transfer.amount_minor, transfer.result], [7n, null]);
   await assert.rejects(kanjo.proveBridgeTransfer(bridge, 1, { direction: "inbound" }), { code: "unknown_record" });
 });

@@ -101,8 +101,8 @@ test("misspelt and unsafe options are refused", async () => {
   await assert.rejects(operator.pay({ ...payment, to: operator.user }), invalid("operations.0.to"));
   await assert.rejects(operator.pay({ ...payment, amount: 1 }), invalid("amount"));
   await assert.rejects(operator.createWallet({}), invalid("number"));
-  const token = { symbol: "CAP", name: "Capped", decimals: 2, policy: { supply_cap: "5" } };
-  await assert.rejects(operator.createToken(token), invalid("policy.supply_cap"));
+  const token = { symbol: "CAP", name: "Capped", decimals: 2, policy: { supply_cap_minor: "5" } };
+  await assert.rejects(operator.createToken(token), invalid("policy.supply_cap_minor"));
   await assert.rejects(kanjo.statement(operator.wallet, { token: "JPY", time_zone: "UTC" }), invalid("time_zone"));
   await assert.rejects(kanjo.findUser({ externalId: "a" }), invalid("namespace"));
   await assert.rejects(Kanjo.connect({ nodes: [node], timeout: 1 }), invalid("timeout"));

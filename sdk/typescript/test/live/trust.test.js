@@ -78,7 +78,12 @@ test("the pages of a long statement are joined, in JSON, CSV and one proof", asy
   await Promise.all(Array.from({ length: 1100 }, () => payer.pay({ ...yen(operator.wallet), reference: 'a,"b"' })));
   const statement = await kanjo.statement(payer.wallet, { token: "JPY" });
   assert.deepEqual(
-    [statement.entries.length, statement.total_debits, statement.opening_balance, statement.closing_balance],
+    [
+      statement.entries.length,
+      statement.total_debits_minor,
+      statement.opening_booked_minor,
+      statement.closing_booked_minor,
+    ],
     [1101, 1100n, 0n, 98_900n],
   );
   const smallPages = await connectThrough((url, forward) => forward(`${url}&limit=400`));
@@ -91,8 +96,8 @@ test("the pages of a long statement are joined, in JSON, CSV and one proof", asy
   const { fact, file } = await counting.proveStatement(payer.wallet, { token: "JPY" });
   assert.ok(pages > 1);
   assert.deepEqual(
-    fact.lines.map((line) => line.after.balance),
-    statement.entries.map((entry) => entry.balance),
+    fact.lines.map((line) => line.after.balance_minor),
+    statement.entries.map((entry) => entry.balance_minor),
   );
   assert.deepEqual(verifyProof(stringify(file), genesis).fact, fact);
   writeFileSync(`${scratch}/proof`, stringify(file));

@@ -30,7 +30,7 @@ export async function run({ node, genesis, operatorFile }) {
     declined,
     missing,
     hasEvent,
-    proven: `${fact.closing.balance}`,
+    proven: `${fact.closing.balance_minor}`,
     forged,
     hasNodeApis: "Buffer" in globalThis,
   };

@@ -22,13 +22,13 @@ class Accounts:
     """The two accounts of a wallet in one token, in smallest units."""
 
     #: The balance less the overdraft, without the reserved funds.
-    balance: int = 0
-    reserved: int = 0
+    balance_minor: int = 0
+    reserved_minor: int = 0
 
     @property
-    def booked(self) -> int:
+    def booked_minor(self) -> int:
         """The booked balance, which includes the reserved funds."""
-        return self.balance + self.reserved
+        return self.balance_minor + self.reserved_minor
 
 
 @dataclass(frozen=True)
@@ -79,9 +79,9 @@ class ProvenStatement:
 def _accounts(state: t.WalletStateRecord) -> Accounts:
     extra = state.extra
     return (
-        Accounts(state.balance - extra.overdraft, extra.reserved)
+        Accounts(state.balance_minor - extra.overdraft_minor, extra.reserved_minor)
         if extra
-        else Accounts(state.balance)
+        else Accounts(state.balance_minor)
     )
 
 
@@ -127,17 +127,22 @@ def _entries(page: Sequence[t.StatementVersion], accounts: Accounts) -> list[Pro
         mismatch = "journal_mismatch", f"the postings do not lead to version {state.version}"
         for numbered in journal.postings:
             posting = numbered.posting
-            for account, change in (posting.from_, -posting.amount), (posting.to, posting.amount):
+            for account, change in (
+                (posting.from_, -posting.amount_minor),
+                (posting.to, posting.amount_minor),
+            ):
                 if not isinstance(account, t.AccountBalance | t.AccountReserved):
                     continue
                 if (account.value, posting.token) != (state.wallet, state.token):
                     continue
                 is_reserved = isinstance(account, t.AccountReserved)
                 accounts = Accounts(
-                    accounts.balance + (0 if is_reserved else change),
-                    accounts.reserved + (change if is_reserved else 0),
+                    accounts.balance_minor + (0 if is_reserved else change),
+                    accounts.reserved_minor + (change if is_reserved else 0),
                 )
-                is_in_range = 0 <= accounts.reserved <= _AMOUNT_MAX >= abs(accounts.balance)
+                is_in_range = (
+                    0 <= accounts.reserved_minor <= _AMOUNT_MAX >= abs(accounts.balance_minor)
+                )
                 require(is_in_range, *mismatch)
                 entries.append(
                     ProvenEntry(

@@ -36,6 +36,6 @@ class Notifications {
   }
 
   private static void report(String source, Event event) {
-    event.entries().forEach(entry -> System.out.printf("%s: %s %s %s%n", source, entry.kind(), entry.direction(), entry.amount()));
+    event.entries().forEach(entry -> System.out.printf("%s: %s %s %s%n", source, entry.kind(), entry.direction(), entry.amountMinor()));
   }
 }

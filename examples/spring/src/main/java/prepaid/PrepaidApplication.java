@@ -86,7 +86,7 @@ public class PrepaidApplication {
     return kanjo.client().prove().statement(card(number), yen, DateRange.of(YearMonth.now(tokyo), tokyo)).value().entries().stream()
         .filter(entry -> entry.isBooked())
         .map(entry -> entry.posting()
-            .kind() + " " + yen.units(entry.posting().amount()) + ", balance " + yen.units(entry.after().booked()))
+            .kind() + " " + yen.units(entry.posting().amountMinor()) + ", balance " + yen.units(entry.after().bookedMinor()))
         .toList();
   }
 

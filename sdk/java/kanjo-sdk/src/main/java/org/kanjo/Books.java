@@ -35,8 +35,8 @@ public final class Books {
   private static List<ClosingLine> closingLines(TrialBalance report) {
     var sums = new TreeMap<TrialBalanceLine, List<BigInteger>>(Comparator.<TrialBalanceLine, String>comparing(it -> it.account().toString())
         .thenComparing(it -> category(it).getBytes(StandardCharsets.UTF_8), Arrays::compareUnsigned));
-    report.lines().stream().filter(it -> it.debit().add(it.credit()).signum() > 0).forEach(it ->
-        sums.merge(it, List.of(it.debit(), it.credit()), (a, b) -> List.of(a.get(0).add(b.get(0)), a.get(1).add(b.get(1)))));
+    report.lines().stream().filter(it -> it.debitMinor().add(it.creditMinor()).signum() > 0).forEach(it ->
+        sums.merge(it, List.of(it.debitMinor(), it.creditMinor()), (a, b) -> List.of(a.get(0).add(b.get(0)), a.get(1).add(b.get(1)))));
     return sums.entrySet().stream().map(it ->
         new ClosingLine(it.getKey().account().toString(), category(it.getKey()), it.getValue().get(0), it.getValue().get(1))).toList();
   }
@@ -56,7 +56,7 @@ public final class Books {
    */
   public static List<Accrual> dueAccruals(AccrualPage page) {
     return page.accruals().stream()
-        .filter(it -> it.amount().signum() > 0 && !page.terms().period().last().equals(it.accruedThrough())).toList();
+        .filter(it -> it.amountMinor().signum() > 0 && !page.terms().period().last().equals(it.accruedThrough())).toList();
   }
 
   private static String category(TrialBalanceLine line) {

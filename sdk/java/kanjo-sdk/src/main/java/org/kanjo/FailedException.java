@@ -11,12 +11,14 @@ public final class FailedException extends KanjoException {
   private final transient TransactionReceipt receipt;
   private final int failedOperation;
   private final transient Revert revert;
+  private final String duplicateOf;
 
   FailedException(String code, TransactionReceipt receipt, int failedOperation) {
     super(code, "transaction " + receipt.id() + " failed: " + code + (failedOperation < 0 ? "" : " in operation " + failedOperation), null);
     this.receipt = receipt;
     this.failedOperation = failedOperation;
     revert = null;
+    duplicateOf = null;
   }
 
   FailedException(FailedException failure, Revert revert) {
@@ -24,6 +26,23 @@ public final class FailedException extends KanjoException {
     receipt = failure.receipt;
     failedOperation = failure.failedOperation;
     this.revert = revert;
+    duplicateOf = null;
+  }
+
+  FailedException(FailedException failure, String duplicateOf) {
+    super(failure.code(), failure.getMessage() + ": it is a duplicate of " + duplicateOf + ", which stands", null);
+    receipt = failure.receipt;
+    failedOperation = failure.failedOperation;
+    revert = null;
+    this.duplicateOf = duplicateOf;
+  }
+
+  /**
+   * Returns the id of the transaction, user or wallet that already has the external id, if the code
+   * is {@code external_id_taken} and the node could be asked. That original stands.
+   */
+  public Optional<String> duplicateOf() {
+    return Optional.ofNullable(duplicateOf);
   }
 
   /** Returns why a contract reverted, if the code is {@code reverted} and the node could be asked. */

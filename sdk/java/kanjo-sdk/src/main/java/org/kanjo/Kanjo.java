@@ -199,8 +199,8 @@ public final class Kanjo implements AutoCloseable {
     Money zero = token.units(BigInteger.ZERO);
     return transport.get("/v1/wallets/" + wallet + "?from_token=" + token.id(), WalletView.CODEC).balances().stream()
         .filter(it -> it.token() == token.id())
-        .map(it -> new Balance(token.units(it.balance().subtract(it.overdraft())), token.units(it.reserved()), token.units(it.available()),
-            token.units(it.booked()), it.frozen(), it.freezes()))
+        .map(it -> new Balance(token.units(it.balanceMinor().subtract(it.overdraftMinor())), token.units(it.reservedMinor()), token.units(it.availableMinor()),
+            token.units(it.bookedMinor()), it.frozen(), it.freezes()))
         .findFirst().orElse(new Balance(zero, zero, zero, zero, null, List.of()));
   }
 

@@ -17,7 +17,7 @@ public final class Part {
 
   /** Returns a part of exactly this amount. */
   public static Part amount(WalletId to, Money amount) {
-    return new Part(to, new Portion.Amount(amount.units()), amount);
+    return new Part(to, new Portion.AmountMinor(amount.units()), amount);
   }
 
   /** Returns a part that is a fraction of the total, such as 1/3, or 25/1000 for 2.5 %. */

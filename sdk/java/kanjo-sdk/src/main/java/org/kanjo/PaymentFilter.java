@@ -68,7 +68,7 @@ public record PaymentFilter(WalletId wallet, Token token, PaymentStatus status, 
   /** Returns the path of the first page of a list. */
   String query(String path, Object pageSize) {
     return Transport.query(path, "wallet", wallet, "token", token == null ? null : token.id(), "status", status,
-        "from_ms", milliseconds(since), "to_ms", milliseconds(until), "min_amount", units(minAmount), "max_amount", units(maxAmount),
+        "from_ms", milliseconds(since), "to_ms", milliseconds(until), "min_amount_minor", units(minAmount), "max_amount_minor", units(maxAmount),
         "namespace", namespace, "external_id", externalId, "limit", pageSize);
   }
 

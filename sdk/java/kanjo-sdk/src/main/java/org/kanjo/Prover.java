@@ -122,7 +122,7 @@ public final class Prover {
         && (it.status() instanceof ActionStatus.Done || it.status() instanceof ActionStatus.Rejected
             || it.status() instanceof ActionStatus.Expired)) {
       return it.links().version();
-    } else if (record instanceof ClaimRecord it && it.paid().compareTo(it.amount()) >= 0) {
+    } else if (record instanceof ClaimRecord it && it.paidMinor().compareTo(it.amountMinor()) >= 0) {
       return it.links().version();
     } else if (record instanceof EvmReceiptRecord it) {
       return it.links().version();

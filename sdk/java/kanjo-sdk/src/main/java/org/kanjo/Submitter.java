@@ -27,6 +27,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.kanjo.api.BatchSubmitResponse;
 import org.kanjo.api.SubmitOutcome;
+import org.kanjo.api.TransactionView;
 import org.kanjo.types.Refusal;
 import org.kanjo.types.SignedTransaction;
 
@@ -96,7 +97,21 @@ final class Submitter implements AutoCloseable {
   }
 
   private TransactionReceipt resolve(Submission submission) {
-    return new ContractReader(transport).withResults(submission.transaction, () -> await(submission));
+    try {
+      return new ContractReader(transport).withResults(submission.transaction, () -> await(submission));
+    } catch (FailedException failure) {
+      throw failure.code().equals("external_id_taken") ? withOriginal(failure) : failure;
+    }
+  }
+
+  /** Names the original of a duplicate. A failure to read it never changes the outcome. */
+  private FailedException withOriginal(FailedException failure) {
+    try {
+      String original = transport.get("/v1/transactions/" + failure.receipt().id(), TransactionView.CODEC).duplicateOf();
+      return original == null ? failure : new FailedException(failure, original);
+    } catch (KanjoException unreadable) {
+      return failure;
+    }
   }
 
   private static TransactionReceipt await(Submission submission) {

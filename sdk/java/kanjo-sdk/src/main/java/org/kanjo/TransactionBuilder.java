@@ -148,7 +148,7 @@ public final class TransactionBuilder extends PlainOperations {
   /** Pays whatever a request asks for. This fetches its terms, which the ledger checks. */
   public TransactionBuilder payRequest(PaymentRequestId request) {
     PaymentRequestView terms = kanjo.paymentRequest(request);
-    return add(new Operation.PayRequest(request, terms.token(), from, terms.to(), terms.amount()));
+    return add(new Operation.PayRequest(request, terms.token(), from, terms.to(), terms.amountMinor()));
   }
 
   /** Pays a request, provided that these are its terms. */
@@ -214,11 +214,11 @@ public final class TransactionBuilder extends PlainOperations {
   public TransactionBuilder refund(PaymentView payment) {
     PaymentView present = kanjo.payment(receivedId(payment));
     // If nothing is left, the ledger's failure says why.
-    var units = present.refundable().signum() > 0 ? present.refundable() : present.amount();
+    var units = present.refundableMinor().signum() > 0 ? present.refundableMinor() : present.amountMinor();
     // A retry must repeat the amount of the first attempt, which has changed what is left.
     for (Operation operation : firstAttempt()) {
       if (operation instanceof Operation.Refund first && first.payment().equals(present.id())) {
-        units = first.amount();
+        units = first.amountMinor();
       }
     }
     return refund(present, kanjo.token(present.token()).units(units));
@@ -322,7 +322,7 @@ public final class TransactionBuilder extends PlainOperations {
   public TransactionBuilder payInterest(AccrualPage page) {
     List<Accrual> due = Books.dueAccruals(page);
     InvalidArgumentException.check(!due.isEmpty(), "no interest is due");
-    due.forEach(it -> add(new Operation.PayInterest(page.token(), it.wallet(), page.side(), from, page.terms(), it.amount(), page.height())));
+    due.forEach(it -> add(new Operation.PayInterest(page.token(), it.wallet(), page.side(), from, page.terms(), it.amountMinor(), page.height())));
     return this;
   }
 

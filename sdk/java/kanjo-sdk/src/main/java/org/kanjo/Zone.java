@@ -178,7 +178,7 @@ public final class Zone {
         .filter(it -> it.role() == ZoneTokenRole.MIRROR && it.token() == amount.token().id()).findFirst()
         .orElseThrow(() -> new InvalidArgumentException(amount.token().symbol() + " is not a mirror token")).origin();
     return Optional.ofNullable(financial.transport().get("/v1/tokens/" + origin, TokenView.CODEC).policy().fee())
-        .map(fee -> amount.units().multiply(BigInteger.valueOf(fee.basisPoints())).divide(BigInteger.valueOf(10_000)).add(fee.flat()))
+        .map(fee -> amount.units().multiply(BigInteger.valueOf(fee.basisPoints())).divide(BigInteger.valueOf(10_000)).add(fee.flatMinor()))
         .orElse(BigInteger.ZERO);
   }
 

@@ -22,28 +22,28 @@ public record ProvenStatement(Balances opening, Balances closing, List<Entry> en
   /**
    * The two accounts of a wallet.
    *
-   * @param balance its balance less its overdraft, without the reserved funds
-   * @param reserved its funds in open holds
+   * @param balanceMinor its balance less its overdraft, without the reserved funds
+   * @param reservedMinor its funds in open holds
    */
-  public record Balances(BigInteger balance, BigInteger reserved) {
+  public record Balances(BigInteger balanceMinor, BigInteger reservedMinor) {
     private static final Balances ZERO = new Balances(BigInteger.ZERO, BigInteger.ZERO);
 
     /** Returns the booked balance, which includes the reserved funds. */
-    public BigInteger booked() {
-      return balance.add(reserved);
+    public BigInteger bookedMinor() {
+      return balanceMinor.add(reservedMinor);
     }
 
     private static Balances of(WalletStateRecord state) {
       StateExtra extra = state.extra();
       return extra == null
-          ? new Balances(state.balance(), BigInteger.ZERO)
-          : new Balances(state.balance().subtract(extra.overdraft()), extra.reserved());
+          ? new Balances(state.balanceMinor(), BigInteger.ZERO)
+          : new Balances(state.balanceMinor().subtract(extra.overdraftMinor()), extra.reservedMinor());
     }
 
     private Balances add(JournalAccount account, BigInteger amount) {
       return account instanceof JournalAccount.Balance
-          ? new Balances(balance.add(amount), reserved)
-          : new Balances(balance, reserved.add(amount));
+          ? new Balances(balanceMinor.add(amount), reservedMinor)
+          : new Balances(balanceMinor, reservedMinor.add(amount));
     }
   }
 
@@ -141,7 +141,7 @@ public record ProvenStatement(Balances opening, Balances closing, List<Entry> en
       for (boolean isDebit : new boolean[] {true, false}) {
         JournalAccount account = isDebit ? posting.from() : posting.to();
         if (own.contains(account) && posting.token() == version.state().token()) {
-          after = after.add(account, isDebit ? posting.amount().negate() : posting.amount());
+          after = after.add(account, isDebit ? posting.amountMinor().negate() : posting.amountMinor());
           entries.add(new Entry(journal.transaction(), journal.timeMs(), numbered.number(), posting, isDebit, after));
         }
       }

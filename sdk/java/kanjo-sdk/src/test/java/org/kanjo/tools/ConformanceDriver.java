@@ -27,6 +27,7 @@ import org.kanjo.Account;
 import org.kanjo.Balance;
 import org.kanjo.DateRange;
 import org.kanjo.EventStream;
+import org.kanjo.FailedException;
 import org.kanjo.InvalidArgumentException;
 import org.kanjo.Kanjo;
 import org.kanjo.KanjoException;
@@ -97,6 +98,9 @@ final class ConformanceDriver {
         return Map.of("error",
             Map.of("kind", "ledger_restored", "code", it.code(), "common_height", it.commonHeight(), "resume_after", it.resumeAfter()));
       }
+      if (error instanceof FailedException it && it.duplicateOf().isPresent()) {
+        return Map.of("error", Map.of("kind", "failed", "code", it.code(), "duplicate_of", it.duplicateOf().get()));
+      }
       String name = error instanceof InvalidArgumentException
           ? "InvalidArgument"
           : error.getClass().getSimpleName().replace("Exception", "");
@@ -146,16 +150,16 @@ final class ConformanceDriver {
       case "statement" -> {
         List<Statement> pages = kanjo.statementPages(wallet(it, "wallet"), token(it), dates(it)).toList();
         Statement last = pages.get(pages.size() - 1);
-        yield summary(pages.get(0).openingBalance(), last.closingBalance(), last.closingAvailable(),
+        yield summary(pages.get(0).openingBookedMinor(), last.closingBookedMinor(), last.closingAvailableMinor(),
             pages.stream().mapToInt(page -> page.entries().size()).sum());
       }
       case "prove_statement" -> {
         ProvenStatement proven = kanjo.prove().statement(wallet(it, "wallet"), token(it), dates(it)).value();
-        yield summary(proven.opening().booked(), proven.closing().booked(), proven.closing().balance(),
+        yield summary(proven.opening().bookedMinor(), proven.closing().bookedMinor(), proven.closing().balanceMinor(),
             proven.entries().stream().filter(ProvenStatement.Entry::isBooked).count());
       }
       case "prove_wallet" -> kanjo.prove().wallet(wallet(it, "wallet")).value().orElse(Map.of()).values().stream()
-          .collect(Collectors.toMap(WalletStateRecord::token, state -> state.balance().toString()));
+          .collect(Collectors.toMap(WalletStateRecord::token, state -> state.balanceMinor().toString()));
       case "prove_transaction" -> kanjo.prove().transaction(Hash.parse(text(it, "id"))).value().result();
       case "subscribe" -> subscribe(it);
       case "events" -> takeEvents(it.get("count").asInt());

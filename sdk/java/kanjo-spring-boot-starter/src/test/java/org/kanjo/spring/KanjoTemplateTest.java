@@ -54,7 +54,7 @@ class KanjoTemplateTest {
     template.issue(null, supplier.wallet(), template.money("50", "JPY"));
     company.transaction().signedBy(supplier).from(supplier.wallet())
         .pay(company.wallet(), template.money("20", "JPY")).label(Label.of("rebate 1/2 & more")).submit();
-    assertThat(kanjo.findPayment(user, "rebate 1/2 & more").orElseThrow().amount()).isEqualTo(20);
+    assertThat(kanjo.findPayment(user, "rebate 1/2 & more").orElseThrow().amountMinor()).isEqualTo(20);
     assertThatThrownBy(() -> kanjo.account(user, access, keys.subList(0, 1))).isInstanceOf(InvalidArgumentException.class);
   }
 
@@ -182,7 +182,7 @@ class KanjoTemplateTest {
       template.execute(null, transaction -> IntStream.range(0, 600).forEach(index -> transaction.issue(wallet, yen.amount("1"))));
     }
     var dates = new DateRange(LocalDate.of(2020, 1, 1), LocalDate.of(2200, 1, 1), ZoneOffset.UTC);
-    assertThat(kanjo.prove().statement(wallet, yen, dates).value().entries().stream().map(entry -> entry.after().balance().intValue()))
+    assertThat(kanjo.prove().statement(wallet, yen, dates).value().entries().stream().map(entry -> entry.after().balanceMinor().intValue()))
         .isEqualTo(IntStream.rangeClosed(1, 2_400).boxed().toList());
   }
 
@@ -194,7 +194,7 @@ class KanjoTemplateTest {
     LocalDate today = LocalDate.now(ZoneOffset.UTC);
     assertThat(kanjo.statementCsv(customer.wallet(), yen, new DateRange(today.minusDays(1), today.plusDays(1), ZoneOffset.UTC)))
         .contains("4321");
-    assertThat(kanjo.trialBalance(yen).lines()).anyMatch(line -> "pensioner".equals(line.category()) && line.credit().intValue() == 4321);
+    assertThat(kanjo.trialBalance(yen).lines()).anyMatch(line -> "pensioner".equals(line.category()) && line.creditMinor().intValue() == 4321);
     assertThat(kanjo.transaction(topUp).entries()).hasSize(2);
     assertThat(kanjo.outcome(topUp)).isPresent();
     assertThat(kanjo.outcome(Hash.ZERO)).isEmpty();
