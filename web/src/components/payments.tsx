@@ -37,7 +37,7 @@ export function Timeline({ of, hasLinks }: { of: ledger.PaymentView | ledger.Hol
       wide: true,
       appliesTo: () => !!hasLinks,
     },
-    { header: t("payment.amount"), cell: (it) => <Amount units={it.amount} token={of.token} />, align: "end" },
+    { header: t("payment.amount"), cell: (it) => <Amount units={it.amount_minor} token={of.token} />, align: "end" },
   ];
   return (
     <div className="timeline">
@@ -48,7 +48,13 @@ export function Timeline({ of, hasLinks }: { of: ledger.PaymentView | ledger.Hol
 }
 
 /** Returns the names and values of a hold's amounts. Only what was captured is booked. */
-export function useHoldAmounts({ token, amount, remaining, captured, tolerance }: ledger.HoldView) {
+export function useHoldAmounts({
+  token,
+  amount_minor: amount,
+  remaining_minor: remaining,
+  captured_minor: captured,
+  tolerance_minor: tolerance,
+}: ledger.HoldView) {
   const t = useCommon();
   return Object.entries({ amount, captured, remaining, ...(tolerance > 0n && { tolerance }) }).map(
     ([name, units]) => [t.or(`payment.hold.${name}`, name), <Amount units={units} token={token} />] as const,

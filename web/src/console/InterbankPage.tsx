@@ -42,15 +42,15 @@ function Agreements({ position: { token, agreements } }: { position: ledger.Inte
   );
   const limits = ({ terms, other_terms }: ledger.AgreementView) => (
     <>
-      {money(terms.limit)}
+      {money(terms.limit_minor)}
       {other_terms && (
         <small className="dimmed sub-line">
-          {t("interbank.theirLimit")} {money(other_terms.limit)}
+          {t("interbank.theirLimit")} {money(other_terms.limit_minor)}
         </small>
       )}
     </>
   );
-  const unsettled = ({ unsettled }: ledger.AgreementView) => (
+  const unsettled = ({ unsettled_minor: unsettled }: ledger.AgreementView) => (
     <>
       {money(unsettled < 0n ? -unsettled : unsettled)}
       {unsettled !== 0n && (
@@ -62,8 +62,8 @@ function Agreements({ position: { token, agreements } }: { position: ledger.Inte
     { header: t("interbank.bank"), cell: bank },
     { header: t("interbank.mode"), wide: true, cell: settlement },
     { header: t("interbank.limit"), align: "end", wide: true, cell: limits },
-    { header: t("interbank.sent"), align: "end", wide: true, cell: (it) => money(it.sent.total) },
-    { header: t("interbank.received"), align: "end", wide: true, cell: (it) => money(it.received.total) },
+    { header: t("interbank.sent"), align: "end", wide: true, cell: (it) => money(it.sent.total_minor) },
+    { header: t("interbank.received"), align: "end", wide: true, cell: (it) => money(it.received.total_minor) },
     { header: t("interbank.unsettled"), align: "end", cell: unsettled },
   ];
   return (
@@ -128,7 +128,7 @@ function Round({ position: { token, agreements } }: { position: ledger.Interbank
   if (netted.length === 0) return null;
   async function draftOf(_: Kanjo, form: FormData): Promise<Draft> {
     const settlement_token = Number(form.get("settlement"));
-    const debts = netted.filter((it) => it.terms.settlement_token === settlement_token).map((it) => it.unsettled);
+    const debts = netted.filter((it) => it.terms.settlement_token === settlement_token).map((it) => it.unsettled_minor);
     const net = debts.reduce((sum, it) => sum + it, 0n);
     return {
       facts: [
@@ -167,13 +167,13 @@ function Position({ token }: { token: ledger.TokenId }) {
         <>
           <Columns min={200}>
             <Stat label={t("interbank.issued")}>
-              <Amount units={position.supply - position.net_position} token={token} />
+              <Amount units={position.supply_minor - position.net_position_minor} token={token} />
             </Stat>
             <Stat label={t("interbank.netPosition")}>
-              <Amount units={position.net_position} token={token} />
+              <Amount units={position.net_position_minor} token={token} />
             </Stat>
             <Stat label={t("interbank.supply")}>
-              <Amount units={position.supply} token={token} />
+              <Amount units={position.supply_minor} token={token} />
             </Stat>
           </Columns>
           <Agreements position={position} />

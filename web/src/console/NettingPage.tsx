@@ -55,7 +55,11 @@ export function NettingsPage() {
     { header: t("netting.members"), align: "end", wide: true, cell: ({ members }) => members },
     { header: t("netting.rounds"), align: "end", wide: true, cell: ({ round }) => formatNumber(round) },
     { header: t("netting.settlements"), align: "end", wide: true, cell: ({ settled }) => formatNumber(settled) },
-    { header: t("netting.held"), align: "end", cell: ({ held, token }) => <Amount units={held} token={token} /> },
+    {
+      header: t("netting.held"),
+      align: "end",
+      cell: ({ held_minor: held, token }) => <Amount units={held} token={token} />,
+    },
   ];
   const empty = (
     <Empty icon={GitMerge} title={t("netting.none")}>
@@ -152,7 +156,7 @@ function Details({ netting }: { netting: Netting }) {
     <>
       <Columns min={200}>
         <Stat label={t("netting.held")} note={t("netting.heldNote")}>
-          <Amount units={netting.held} token={token} />
+          <Amount units={netting.held_minor} token={token} />
         </Stat>
         <Stat
           label={t("netting.rounds")}

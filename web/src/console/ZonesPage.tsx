@@ -162,7 +162,11 @@ function Traffic({ zones }: { zones: ledger.ZoneView[] }) {
     { header: t("zones.order"), wide: true, cell: ({ id }) => <Id value={id} /> },
     { header: t("reference"), wide: true, cell: ({ reference }) => <SafeText>{reference}</SafeText> },
     { header: t("status"), cell: outcome },
-    { header: t("amount"), align: "end", cell: ({ amount, token }) => <Amount units={amount} token={token} /> },
+    {
+      header: t("amount"),
+      align: "end",
+      cell: ({ amount_minor: amount, token }) => <Amount units={amount} token={token} />,
+    },
   ];
   const choice = zones.length > 1 && (
     <NativeSelect

@@ -39,7 +39,7 @@ export function usePostingColumns(): Column<ledger.JournalEntry>[] {
     { header: t("columns.kind"), cell: (it) => term(it.kind), wide: true },
     { header: t("columns.flow"), cell: (it) => <Flow entry={it} /> },
     { header: t("columns.reference"), cell: (it) => <SafeText>{it.reference}</SafeText>, wide: true },
-    { header: t("columns.amount"), cell: (it) => <Amount units={it.amount} token={it.token} />, align: "end" },
+    { header: t("columns.amount"), cell: (it) => <Amount units={it.amount_minor} token={it.token} />, align: "end" },
   ];
 }
 
@@ -70,7 +70,7 @@ export function useEventColumns(): Column<ledger.Event>[] {
     if (!first) return <Outcome result={result} />;
     return (
       <>
-        <Amount units={first.amount} token={first.token} />
+        <Amount units={first.amount_minor} token={first.token} />
         {(continued || others.length > 0) && <small className="dimmed"> {t("transaction.andMore")}</small>}
       </>
     );

@@ -23,11 +23,6 @@ const EvmChain = createContext<"own" | "foreign" | null>(null);
 
 const names = (text: string) => new Set(text.split(/\s+/));
 
-const AMOUNTS = names(`amount balance balances claims credit fee flat floor given held issued max_amount max_balance
-  max_day max_fee max_payment overdraft paid paid_today posted put_in redeemed refunded remaining reserved shortfall
-  available booked supply_cap taken taken_out captured counted fee_paid tolerance limit settled total
-  credit_peak peak`);
-const BRIDGE_AMOUNTS = names(`daily in_flight minimum unclaimed used`);
 const EVM_BYTES = names(`batch code data input output raw signatures`);
 const DURATIONS = names(`after_ms delay_ms gathering_ms milliseconds notice_ms proving_ms round_ms
   trusting_period_ms window_ms`);
@@ -126,15 +121,17 @@ export function Items<Item>({
 }
 
 export function Value({ name, value, token }: ValueProps): ReactNode {
-  const [t, chain] = [useT(), use(EvmChain)];
-  const isAmount = AMOUNTS.has(name) || (chain === "foreign" && BRIDGE_AMOUNTS.has(name));
+  const t = useT();
+  // The status `posted` holds the amount of a hold's last capture.
+  const isAmount = name.endsWith("_minor") || name === "posted";
   if (typeof value === "bigint") return isAmount ? <Units units={value} token={token} /> : `${value}`;
   if (typeof value === "number") return <NumberValue name={name} value={value} />;
   if (typeof value === "string") return <TextValue name={name} value={value} />;
   if (typeof value === "boolean") return t(value ? "yes" : "no");
   if (!value || typeof value !== "object") return null;
   if (Array.isArray(value)) return <Items items={value}>{(item) => <Value {...{ name, token }} value={item} />}</Items>;
-  if (name === "portion" && "amount" in value) return <Value name="amount" value={value.amount} token={token} />;
+  if (name === "portion" && "amount_minor" in value)
+    return <Value name="amount_minor" value={value.amount_minor} token={token} />;
   if (name === "portion" && "share" in value) return Object.values(value.share as object).join("/");
   if (name !== "metadata") return <Fields of={value} token={token} />;
   const pairs = Object.entries(value).map(
@@ -167,7 +164,7 @@ export function Fields({ of, omit = [], token }: { of: object; omit?: string[]; 
 }
 
 /** Returns what is on hold. The `amount` of a hold includes what was captured. */
-export const remainingOf = ({ status, amount, captured }: ledger.PendingRecord) =>
+export const remainingOf = ({ status, amount_minor: amount, captured_minor: captured }: ledger.PendingRecord) =>
   status === "open" ? amount - captured : 0n;
 
 /** The result of a transfer over a bridge. */

@@ -7,7 +7,8 @@ export const useT = defineMessages("explorer", en, ja);
 /** Returns a function that names a field, operation or state of the ledger, such as `create_user`. */
 export function useTerm(): (name: string) => string {
   const t = useT();
-  return (name) => {
+  return (field) => {
+    const name = field.replace(/_minor$/, "");
     const words = name.replace(/_ms$/, "").replaceAll("_", " ");
     return t.or(`terms.${name}`, words.charAt(0).toUpperCase() + words.slice(1));
   };

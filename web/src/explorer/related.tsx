@@ -75,12 +75,14 @@ export function RelatedRows({ of, tables }: { of: string | number; tables: [ledg
         <>
           {term("reserved")} <Amount units={remainingOf(record)} token={record.token} />
           <small className="dimmed sub-line">
-            {term("captured")} <Amount units={record.captured} token={record.token} />
+            {term("captured")} <Amount units={record.captured_minor} token={record.token} />
           </small>
         </>
       );
     return (
-      "amount" in record && "token" in record && record.token && <Amount units={record.amount} token={record.token} />
+      "amount_minor" in record &&
+      "token" in record &&
+      record.token && <Amount units={record.amount_minor} token={record.token} />
     );
   };
   const status = ({ record }: ledger.RecordView) => {

@@ -98,7 +98,7 @@ function Recent({ state }: { state: ledger.WalletStateRecord }) {
 }
 
 function Balance({ state }: { state: ledger.WalletStateRecord }) {
-  const [t, reserved] = [useT(), state.extra?.reserved ?? 0n];
+  const [t, reserved] = [useT(), state.extra?.reserved_minor ?? 0n];
   return (
     <div className="balance">
       <small>{t(reserved > 0n ? "home.available" : "home.balance")}</small>
@@ -249,15 +249,19 @@ function Months({ state }: { state: ledger.WalletStateRecord }) {
           <dd>
             <BalanceAmount units={bookedBalance(month.data.fact.closing)} wallet={state.wallet} token={state.token} />
           </dd>
-          {month.data.fact.closing.reserved > 0n && (
+          {month.data.fact.closing.reserved_minor > 0n && (
             <>
               <dt>{t("passbook.held")}</dt>
               <dd>
-                <Amount units={month.data.fact.closing.reserved} token={state.token} />
+                <Amount units={month.data.fact.closing.reserved_minor} token={state.token} />
               </dd>
               <dt>{t("home.available")}</dt>
               <dd>
-                <BalanceAmount units={month.data.fact.closing.balance} wallet={state.wallet} token={state.token} />
+                <BalanceAmount
+                  units={month.data.fact.closing.balance_minor}
+                  wallet={state.wallet}
+                  token={state.token}
+                />
               </dd>
             </>
           )}

@@ -91,7 +91,7 @@ export function Line({
         <PostingNotes posting={posting} />
         {status === "held" && hold ? (
           <small className="status">
-            {t("passbook.remaining")} <Amount units={hold.remaining} token={token} />
+            {t("passbook.remaining")} <Amount units={hold.remaining_minor} token={token} />
           </small>
         ) : (
           status && (
@@ -104,7 +104,7 @@ export function Line({
       </span>
       {booked ? (
         <span className="end">
-          <Amount units={isCredit ? posting.amount : -posting.amount} token={token} signed />
+          <Amount units={isCredit ? posting.amount_minor : -posting.amount_minor} token={token} signed />
           {hasBalance && (
             <small>
               <BalanceAmount units={bookedBalance(after)} {...{ wallet, token }} />
@@ -113,7 +113,7 @@ export function Line({
         </span>
       ) : (
         <span className="end dimmed">
-          <Amount units={posting.amount} token={token} />
+          <Amount units={posting.amount_minor} token={token} />
           <small>{t("passbook.notBooked")}</small>
         </span>
       )}

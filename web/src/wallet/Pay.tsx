@@ -216,7 +216,7 @@ function Details({ payee }: { payee: Payee }) {
             <dd>
               <strong>
                 {invoice.signed ? (
-                  <Amount units={invoice.signed.amount} token={invoice.signed.token} />
+                  <Amount units={invoice.signed.amount_minor} token={invoice.signed.token} />
                 ) : (
                   `${invoice.amount} ${invoice.token}`
                 )}

@@ -57,7 +57,7 @@ function Progress({ payment }: { payment: SignedTransaction }) {
       {transfer && (
         <>
           <div className="figure">
-            <Amount units={transfer.amount} token={transfer.token} />
+            <Amount units={transfer.amount_minor} token={transfer.token} />
           </div>
           <TermList
             items={[

@@ -48,7 +48,14 @@ function Sheet({ of, terms }: { of: ledger.PaymentView | ledger.HoldView; terms:
 
 function PaymentReceipt({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { wallet }, proof] = [useT(), useCommon(), useOwner(), usePaymentProof(payment)];
-  const { token, amount, fee, refunded, reversed, failure } = payment;
+  const {
+    token,
+    amount_minor: amount,
+    fee_minor: fee,
+    refunded_minor: refunded,
+    reversed_minor: reversed,
+    failure,
+  } = payment;
   const money = (units: bigint) => <Amount units={units} token={token} />;
   const paidFee = <Amount units={fee} token={payment.payer_token ?? token} />;
   const isPayer = payment.from === wallet && payment.payer_token === null;
@@ -102,7 +109,7 @@ export function Receipt() {
     { live: true },
   );
   const { data } = query;
-  if (data) return "captured" in data ? <HoldReceipt hold={data} /> : <PaymentReceipt payment={data} />;
+  if (data) return "captured_minor" in data ? <HoldReceipt hold={data} /> : <PaymentReceipt payment={data} />;
   return (
     <Screen title={t("receipt.title")} back="/wallet">
       <Proven query={query}>{() => null}</Proven>

@@ -78,18 +78,20 @@ function Requests() {
     <>
       <h2>{t("request.list")}</h2>
       <div className="card" role="group" aria-label={t("request.list")}>
-        {[...all.filter((it) => it.status === "open"), ...ended].map(({ id, amount, token, status, reference }) => (
-          <LinkRow
-            key={id}
-            to={`/wallet/request/${id}`}
-            icon={ArrowDownLeft}
-            title={<Amount units={amount} token={token} />}
-          >
-            {status === "paid" ? <PaidStatus id={id} /> : t(`request.statuses.${status}`)}
-            {reference && " · "}
-            <SafeText>{reference}</SafeText>
-          </LinkRow>
-        ))}
+        {[...all.filter((it) => it.status === "open"), ...ended].map(
+          ({ id, amount_minor: amount, token, status, reference }) => (
+            <LinkRow
+              key={id}
+              to={`/wallet/request/${id}`}
+              icon={ArrowDownLeft}
+              title={<Amount units={amount} token={token} />}
+            >
+              {status === "paid" ? <PaidStatus id={id} /> : t(`request.statuses.${status}`)}
+              {reference && " · "}
+              <SafeText>{reference}</SafeText>
+            </LinkRow>
+          ),
+        )}
       </div>
     </>
   );

@@ -17,7 +17,11 @@ import { Outcome, PasskeyButton, Problem, Proven, QrCode, Screen, TermList, useT
 
 type Request = ledger.PaymentRequestView;
 
-function Summary({ request: { id, amount, token, reference, expires_ms, status, payment } }: { request: Request }) {
+function Summary({
+  request: { id, amount_minor: amount, token, reference, expires_ms, status, payment },
+}: {
+  request: Request;
+}) {
   const t = useT();
   return (
     <>
@@ -42,7 +46,7 @@ function Paid({ request, payment }: { request: Request; payment: ledger.PaymentV
   if (proof.isPending) return <Loading />;
   if (isForged(proof.error)) return <Outcome state="doubtful" icon={<X size={38} />} title={t("request.doubtful")} />;
   if (!proof.data) return <Outcome state="unproven" icon={<Clock size={34} />} title={t("payment.unproven")} />;
-  const { amount, token, reference, status } = payment;
+  const { amount_minor: amount, token, reference, status } = payment;
   return (
     <>
       {status === "paid" ? (
@@ -50,7 +54,7 @@ function Paid({ request, payment }: { request: Request; payment: ledger.PaymentV
       ) : (
         <Outcome state="returned" icon={<Undo2 size={34} />} title={common(`payment.statuses.${status}`)} />
       )}
-      <Summary request={{ ...request, amount, token, reference }} />
+      <Summary request={{ ...request, amount_minor: amount, token, reference }} />
       <Stack align="center" gap="sm">
         <ProofMark query={proof} covers={t("receipt.covers")} />
         <Button component={Link} to={`/wallet/receipts/${payment.id}`} size="md" variant="subtle">
@@ -93,7 +97,11 @@ export function SignedRequest() {
       if (request.to !== wallet || (request.payment && request.payment.to !== wallet))
         throw new KanjoError("other_user", "This code is for another account.");
       const token = await kanjo.token(request.token, options);
-      const terms = { token: token.symbol, amount: `${token.units(request.amount)}`, reference: request.reference };
+      const terms = {
+        token: token.symbol,
+        amount: `${token.units(request.amount_minor)}`,
+        reference: request.reference,
+      };
       return { request, link: formatLink("pay", chain, { request: id, to: wallet, ...terms }) };
     },
     { live: true },

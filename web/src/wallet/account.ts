@@ -102,24 +102,25 @@ export function useBalanceOrder() {
 export const statesOf = ({ fact }: Awaited<ReturnType<Kanjo["proveWallet"]>>) =>
   fact.kind === "wallet" ? fact.states : [];
 
-export const balanceOf = ({ balance, extra }: ledger.WalletStateRecord) => balance - (extra?.overdraft ?? 0n);
+export const balanceOf = ({ balance_minor: balance, extra }: ledger.WalletStateRecord) =>
+  balance - (extra?.overdraft_minor ?? 0n);
 
 /** Includes the money on hold, so that it does not rise when a hold is released. */
-export const bookedOf = (state: ledger.WalletStateRecord) => balanceOf(state) + (state.extra?.reserved ?? 0n);
+export const bookedOf = (state: ledger.WalletStateRecord) => balanceOf(state) + (state.extra?.reserved_minor ?? 0n);
 
 /**
  * Proves a payment's posting from this wallet's statement of that day, because a payee may not read
  * the payer's whole transaction. Throws `ProofError` if the node has reported anything else.
  */
 export function usePaymentProof(payment: ledger.PaymentView, request?: ledger.PaymentRequestId) {
-  const [{ wallet }, { id, time_ms, token, from, to, amount, reference }] = [useOwner(), payment];
+  const [{ wallet }, { id, time_ms, token, from, to, amount_minor: amount, reference }] = [useOwner(), payment];
   const reported = stringify([id, time_ms, token, from, to, amount, reference]);
   async function read(kanjo: Kanjo, options: { signal: AbortSignal }) {
     const day = new Date(time_ms).toISOString().slice(0, 10);
     const proof = await kanjo.proveStatement(wallet, { token, from: day, to: day, timeZone: "UTC", ...options });
     if (proof.at.height < payment.height) throw new KanjoError("behind", "The node's answer is out of date.");
     const isProven = proof.fact.lines.some(({ transaction, number, time_ms, posting: it }) => {
-      const terms = [it.token, walletOf(it.from), walletOf(it.to), it.amount, it.reference];
+      const terms = [it.token, walletOf(it.from), walletOf(it.to), it.amount_minor, it.reference];
       const isForRequest = !request || (it.item && "request" in it.item && it.item.request === request);
       return isForRequest && stringify([`${transaction}-${number}`, time_ms, ...terms]) === reported;
     });

@@ -53,9 +53,9 @@ export async function readInvoice(kanjo: Kanjo, { request, ...link }: Links["pay
   const terms = { to: signed.to, token: token.symbol, reference: signed.reference };
   const isSame =
     (["to", "token", "reference"] as const).every((name) => (link[name] ?? terms[name]) === terms[name]) &&
-    (link.amount === undefined || unitsOf(token, link.amount) === signed.amount);
+    (link.amount === undefined || unitsOf(token, link.amount) === signed.amount_minor);
   if (!isSame) throw new KanjoError("payment_request_mismatch", "The link differs from its request.");
-  return { ...terms, amount: `${token.units(signed.amount)}`, name: link.name, signed };
+  return { ...terms, amount: `${token.units(signed.amount_minor)}`, name: link.name, signed };
 }
 
 /** A registered name, or why there is none. `failed` means that the node did not answer. */

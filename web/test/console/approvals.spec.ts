@@ -150,8 +150,8 @@ test("nothing can be signed if the node lies about an action or about what a rev
   const lies: [RegExp, (json: any) => void][] = [
     [/proofs\/records\/actions/, (json) => (json.proof.row.record.reason.reference = "harmless")],
     [/proofs\/records\/authorities/, (json) => (json.proof.row.record.holders[0] = mallory.user)],
-    [/reversal-evidence/, (json) => (json.states[0].state.balance = "1")],
-    [/reversal-evidence/, (json) => (json.states[0].postings[0].posting.amount = "1")],
+    [/reversal-evidence/, (json) => (json.states[0].state.balance_minor = "1")],
+    [/reversal-evidence/, (json) => (json.states[0].postings[0].posting.amount_minor = "1")],
   ];
   for (const [url, lie] of lies) {
     await tamper(page, url, lie);

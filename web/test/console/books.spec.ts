@@ -126,7 +126,7 @@ test("two accountants close a period, and the approver sees whether its digest i
   await expect(page.getByRole("row", { name: "2024-02-29" })).toContainText("Matches");
   await switchToJapanese(page);
   await inspect(page, "console-books-periods-ja");
-  await tamper(page, /trial-balance/, (it) => (it.lines[0].credit = "1"));
+  await tamper(page, /trial-balance/, (it) => (it.lines[0].credit_minor = "1"));
   await page.getByRole("link", { name: "2024-02-29" }).click();
   await expect(page.getByText("ダイジェストが一致しません")).toBeVisible();
 });

@@ -171,7 +171,7 @@ test("support reverses one part of a split, a capture and the payment of a reque
     await expect(page.getByLabel("Reason code")).toBeVisible();
   }
   await draft("order-5", "Courier");
-  await tamper(page, /reversal-evidence/, (json) => (json.states[0].postings[0].posting.amount = "1"));
+  await tamper(page, /reversal-evidence/, (json) => (json.states[0].postings[0].posting.amount_minor = "1"));
   await review(page);
   await expect(page.getByRole("alert")).toContainText("not those of their state");
   await page.unrouteAll();

@@ -57,7 +57,7 @@ test("contracts and bridges are shown with their proofs @smoke", async ({ page, 
       type: "bridge",
       operation: { type: "register", name: "sepolia", chain_id: 11155111, contract: to, signers },
     })
-    .add({ type: "bridge", operation: { type: "allow", bridge, token, limits: { daily: 5000n } } })
+    .add({ type: "bridge", operation: { type: "allow", bridge, token, limits: { daily_minor: 5000n } } })
     .submit();
   await alice.bridgeSend({ bridge, to, amount: "700", token });
   await page.getByRole("link", { name: "Bridges" }).click();

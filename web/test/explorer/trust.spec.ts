@@ -18,7 +18,7 @@ test("a tampered balance is flagged and not shown @smoke", async ({ page, node }
   await page.goto(`/#/wallets/${cafe.wallet}`);
   const balances = page.getByRole("region", { name: "Balances" });
   await expect(balances).toContainText(/Verified.*1,200 JPY/);
-  await tamper(page, /proofs\/wallets\/\w+\?/, ({ proof }) => (proof.states[0].record.balance = "777777"));
+  await tamper(page, /proofs\/wallets\/\w+\?/, ({ proof }) => (proof.states[0].record.balance_minor = "777777"));
   await expect(balances).toContainText(/Verification failed.*tampered/);
   await expect(page.getByRole("main")).not.toContainText("777,777");
 });
@@ -28,15 +28,15 @@ test("every kind of false answer is flagged", async ({ page, node }) => {
   const [wallet, transaction] = [`wallets/${cafe.wallet}`, `transactions/${id}`];
   const another = JSON.parse(stringify((await node.kanjo.proveWallet(aiko.wallet)).file));
   const lies: [route: string, request: RegExp, change: (json: any) => unknown][] = [
-    [wallet, /v1\/wallets\/\w+$/, (it) => (it.balances[0].balance = "777777")],
+    [wallet, /v1\/wallets\/\w+$/, (it) => (it.balances[0].balance_minor = "777777")],
     [wallet, /proofs\/wallets\/\w+\?/, (it) => Object.assign(it, another)],
-    [wallet, /\/statement/, (it) => (it.proof.versions[0].journal.postings[0].posting.amount = "777777")],
-    [transaction, /v1\/transactions\//, (it) => (it.transaction.body.operations[0].amount = "777777")],
-    [transaction, /v1\/transactions\//, (it) => (it.entries[0].amount = "777777")],
+    [wallet, /\/statement/, (it) => (it.proof.versions[0].journal.postings[0].posting.amount_minor = "777777")],
+    [transaction, /v1\/transactions\//, (it) => (it.transaction.body.operations[0].amount_minor = "777777")],
+    [transaction, /v1\/transactions\//, (it) => (it.entries[0].amount_minor = "777777")],
     [transaction, /proofs\/transactions/, (it) => (it.proof.receipt.receipt.result = "insufficient_funds")],
     [`blocks/${height}`, /proofs\/blocks/, (it) => (it.proof.at.header.transactions = 777777)],
     [`blocks/${height}`, /proofs\/blocks/, (it) => (it.proof.at.certificate.votes = [])],
-    ["tokens/JPY", /proofs\/tokens/, (it) => (it.proof.row.record.issued = "777777")],
+    ["tokens/JPY", /proofs\/tokens/, (it) => (it.proof.row.record.issued_minor = "777777")],
     ["tokens/JPY", /v1\/tokens\/2$/, (it) => (it.decimals = 2)],
     [`users/${cafe.user}`, /v1\/users\//, (it) => (it.current.record.sponsor = aiko.user)],
   ];
@@ -54,7 +54,7 @@ test("every kind of false answer is flagged", async ({ page, node }) => {
   await inspect(page, "explorer-forged");
 
   await page.unrouteAll();
-  await tamper(page, /wallet_states.*history/, (it) => (it.versions.at(-1).record.balance = "777777"));
+  await tamper(page, /wallet_states.*history/, (it) => (it.versions.at(-1).record.balance_minor = "777777"));
   await page.goto(`/#/${transaction}`);
   await expect(page.getByRole("region", { name: "Hash links" })).toContainText("Hash does not match");
   await expect(page.getByRole("main")).not.toContainText("777,777");

@@ -51,7 +51,7 @@ test("an old proof of the keys cannot bring back a removed device", async ({ nod
 
 test("a fee that rises after it was shown is not paid", async ({ node, newPhone }) => {
   const alice = await (await newPhone()).signUp();
-  const fee = { flat: 50n, basis_points: 0, receiver: node.operator.wallet };
+  const fee = { flat_minor: 50n, basis_points: 0, receiver: node.operator.wallet };
   await node.operator.createToken({ symbol: "FEE", name: "Fee", decimals: 0, policy: { fee } });
   await node.operator.issue({ to: alice.wallet, amount: "1000", token: "FEE" });
   const setFee = (flat: string) =>
@@ -125,7 +125,7 @@ test("a node cannot pass off another payment as that of a request, or change a r
   await tamper(shop.page, /payment-requests/, (json) => Object.assign(json, { status: "paid", payment }));
   await shop.expectOutcome(/your passbook has no such payment/);
 
-  await tamper(shop.page, /v1\/payments\//, (json) => (json.amount = "7000"));
+  await tamper(shop.page, /v1\/payments\//, (json) => (json.amount_minor = "7000"));
   await shop.open(`/receipts/${id}`);
   await expect(shop.page.locator("[data-proof=failed]")).toBeVisible();
   await expect(shop.page.getByText("7,000")).toHaveCount(0);

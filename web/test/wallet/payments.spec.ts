@@ -32,7 +32,7 @@ test("a request travels by QR code, and the payer sees amount, fee and payee", a
   await alice.see("Create an account");
   await alice.inspect("entrance");
   await alice.signUp();
-  const fee = { flat: 10n, basis_points: 100, receiver: node.operator.wallet };
+  const fee = { flat_minor: 10n, basis_points: 100, receiver: node.operator.wallet };
   await node.operator.createToken({ symbol: "GBP", name: "Pound", decimals: 2, policy: { fee } });
   for (const { wallet } of [alice, bob]) await node.operator.issue({ to: wallet, amount: "50", token: "GBP" });
 
@@ -233,7 +233,7 @@ test("a tampered balance, passbook or outcome is flagged and not shown", async (
   await expect(alice.page.locator(".row")).toHaveCount(0);
 
   await alice.page.unrouteAll({ behavior: "ignoreErrors" });
-  await tamper(alice.page, /proofs\/wallets\/\w+$/, ({ proof }) => (proof.states[1].record.balance = "999999"));
+  await tamper(alice.page, /proofs\/wallets\/\w+$/, ({ proof }) => (proof.states[1].record.balance_minor = "999999"));
   await alice.open("");
   await expect(alice.page.locator(".balance")).toHaveCount(0);
   await expect(failed).toBeVisible();

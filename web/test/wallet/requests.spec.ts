@@ -192,7 +192,7 @@ test("the passbook, the receipts and the explorer show splits, partial captures 
     await shopOf(node, "Hotel Fuji"),
     await shopOf(node, "Kyoto Tours"),
   ];
-  const fee = { flat: 0n, basis_points: 100, receiver: node.operator.wallet };
+  const fee = { flat_minor: 0n, basis_points: 100, receiver: node.operator.wallet };
   await node.operator.createToken({ symbol: "GBP", name: "Pound", decimals: 2, policy: { fee } });
   await node.operator.issue({ to: alice.wallet, amount: "500", token: "GBP" });
   const [card, token, expiresAt] = [await alice.account(node.kanjo), "GBP", Date.now() + 3_600_000];

@@ -17,12 +17,12 @@ type Action = Row<"action"> & { time_ms: number };
 
 function Subject({ action }: { action: ledger.AdminAction }) {
   const t = useT();
-  if ("amount" in action) return <Amount units={action.amount} token={action.token} />;
+  if ("amount_minor" in action) return <Amount units={action.amount_minor} token={action.token} />;
   if (action.type === "close_period") return <span className="nowrap">{action.through}</span>;
   if (action.type === "cancel_claim") return <Id value={action.claim} />;
   if (action.type === "reverse" || action.type === "reinstate") {
     const [first] = action.payments;
-    if (first?.amount != null) return <Amount units={first.amount} token={action.token} />;
+    if (first?.amount_minor != null) return <Amount units={first.amount_minor} token={action.token} />;
     const ids = [...new Set(action.payments.map(({ payment }) => transactionOf(payment)))];
     return ids.length === 1 ? <Id value={ids[0]!} transaction /> : t("inbox.transactions", { count: ids.length });
   }

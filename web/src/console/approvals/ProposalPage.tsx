@@ -37,7 +37,7 @@ type Kind = (typeof KINDS)[number];
  * Reversing that transaction would undo them all. A payment between banks counts as such a part.
  */
 async function restOfPart(kanjo: Kanjo, payment: string): Promise<bigint | ""> {
-  const { refundable, payer_token } = await kanjo.payment(payment);
+  const { refundable_minor: refundable, payer_token } = await kanjo.payment(payment);
   const isOnly = await kanjo.payment(transactionOf(payment)).then(
     () => payer_token === null,
     (error: unknown) => (error instanceof ApiError && error.status === 400 ? false : Promise.reject(error)),
@@ -67,7 +67,7 @@ async function draftOf(kanjo: Kanjo, type: Kind, token: Token, form: FormData): 
     freeze: { target, direction: textOf(form, "direction"), until_ms: until ? new Date(until).getTime() : null },
     unfreeze: { target, freeze },
     reverse: type === "reverse" && (await planReversal(kanjo, token.id, reversal)),
-    seize: { from: id, to: textOf(form, "to"), amount },
+    seize: { from: id, to: textOf(form, "to"), amount_minor: amount },
   }[type];
   const reason = { code: textOf(form, "code").toUpperCase(), reference };
   const request = ledger.ActionRequest.parse({

@@ -75,14 +75,14 @@ function useTerms({ action, reversed }: Dossier): Item[] {
       return [target(action.target), [t("review.freeze"), <Id value={action.freeze} />]];
     case "issue":
     case "redeem":
-      return [target({ wallet: "to" in action ? action.to : action.from }), [t("amount"), money(action.amount)]];
+      return [target({ wallet: "to" in action ? action.to : action.from }), [t("amount"), money(action.amount_minor)]];
     case "set_terms":
       return [
         target(action),
         [t("review.approved"), t(action.approved ? "yes" : "no")],
         [t("review.class"), action.class ?? 0],
-        [t("review.credit"), money(action.credit ?? 0n)],
-        [t("review.floor"), money(action.floor ?? 0n)],
+        [t("review.credit"), money(action.credit_minor ?? 0n)],
+        [t("review.floor"), money(action.floor_minor ?? 0n)],
       ];
     case "set_role":
       return [
@@ -103,7 +103,7 @@ function useTerms({ action, reversed }: Dossier): Item[] {
       return [
         [t("review.debited"), <Party id={action.from} />],
         [t("review.credited"), <Party id={action.to} />],
-        [t("amount"), money(action.amount)],
+        [t("amount"), money(action.amount_minor)],
         [t("review.valueDate"), action.value_date ?? t("books.today")],
       ];
     case "close_period":
@@ -113,7 +113,7 @@ function useTerms({ action, reversed }: Dossier): Item[] {
         [t("closing.digest"), <Id value={action.trial_balance} full />],
       ];
     case "seize": {
-      const terms = taking(action.from, action.to, action.amount);
+      const terms = taking(action.from, action.to, action.amount_minor);
       if (!action.loss) return terms;
       const loss = "claim" in action.loss ? action.loss.claim : action.loss.payment;
       return [...terms, [t("review.loss"), <Id value={loss} to={null} full />]];
@@ -124,7 +124,7 @@ function useTerms({ action, reversed }: Dossier): Item[] {
     case "reinstate": {
       const postings = new Map(reversed.flatMap((it) => [...it.postings]));
       const isReversal = action.type === "reverse";
-      const part = ({ payment, amount }: ledger.PaymentPart): Item[] => {
+      const part = ({ payment, amount_minor: amount }: ledger.PaymentPart): Item[] => {
         if (amount == null) return [];
         const { from, to } = postings.get(payment)!;
         const [payer, payee] = [partyOf(from) ?? "", partyOf(to) ?? ""];
@@ -163,7 +163,7 @@ function Operations({ operations }: { operations: ledger.Operation[] }) {
 /** Returns what postings have paid to each wallet, less what it has paid. */
 function changesOf(postings: Iterable<ledger.Posting>) {
   const changes = new Map<string, { wallet: string; token: ledger.TokenId; units: bigint }>();
-  for (const { token, from, to, amount } of postings) {
+  for (const { token, from, to, amount_minor: amount } of postings) {
     const add = (wallet: string | undefined, units: bigint) =>
       wallet && changes.set(wallet, { wallet, token, units: (changes.get(wallet)?.units ?? 0n) + units });
     add(partyOf(from), -amount);
@@ -217,7 +217,7 @@ export function Review({ dossier }: { dossier: Dossier }) {
   function kindOf({ proof }: Reversed) {
     if (action.type !== "reverse") return action.type === "seize" ? "loss" : "reinstated";
     const part = action.payments.find(({ payment }) => transactionOf(payment) === proof.fact.record.id);
-    return !part ? "followed" : part.amount == null ? "undone" : "partlyUndone";
+    return !part ? "followed" : part.amount_minor == null ? "undone" : "partlyUndone";
   }
   return (
     <Stack>

@@ -91,15 +91,18 @@ async function proveFurtherRoles(kanjo: Kanjo, action: ledger.AdminAction, optio
     const dating: ledger.Role[] = action.value_date ? ["accountant"] : [];
     return "overdraw" in action && action.overdraw?.length ? ["issuer", ...dating] : dating;
   }
-  if (action.type === "set_terms" && action.credit) {
+  if (action.type === "set_terms" && action.credit_minor) {
     const key = locate({ table: "terms", wallet: action.wallet, token: action.token } as Row<"terms">);
-    return action.credit > ((await prove<"terms">(kanjo, key, options)).row?.credit ?? 0n) ? ["issuer"] : [];
+    return action.credit_minor > ((await prove<"terms">(kanjo, key, options)).row?.credit_minor ?? 0n)
+      ? ["issuer"]
+      : [];
   }
   if (action.type !== "set_policy") return [];
   const rules = (await prove<"token">(kanjo, ["tokens", tokenKey(action.token)], options)).row?.rules;
   const scheduled = rules?.scheduled_policy;
-  const { supply_cap: cap, credit } = (scheduled && scheduled.from_ms <= Date.now() ? scheduled : rules)?.policy ?? {};
-  const raisesCap = cap != null && (action.policy.supply_cap ?? cap + 1n) > cap;
+  const { supply_cap_minor: cap, credit } =
+    (scheduled && scheduled.from_ms <= Date.now() ? scheduled : rules)?.policy ?? {};
+  const raisesCap = cap != null && (action.policy.supply_cap_minor ?? cap + 1n) > cap;
   return raisesCap || (action.policy.credit && !credit) ? ["issuer"] : [];
 }
 
@@ -285,7 +288,7 @@ export async function planReversal(
 ) {
   if (amount === null) {
     const whole = async (ids: string[]) =>
-      (await reversibleOf(kanjo, token, ids)).flat().map(([payment]) => ({ payment, amount }));
+      (await reversibleOf(kanjo, token, ids)).flat().map(([payment]) => ({ payment, amount_minor: amount }));
     return { payments: await whole(originals), trail: await whole(trail) };
   }
   const hops = (await reversibleOf(kanjo, token, [...originals, ...trail])).map((named) => {
@@ -298,9 +301,9 @@ export async function planReversal(
   const [id, { kind }] = hops[0]!;
   // Only payments and refunds have a status. The ledger checks the amount of the others.
   const first = ["interest", "seizure", "charge", "recall"].includes(kind) ? null : await kanjo.payment(id);
-  if (first && amount > first.amount - first.refunded - first.reversed)
+  if (first && amount > first.amount_minor - first.refunded_minor - first.reversed_minor)
     throw new KanjoError("reversal_exceeds_payment", "Less is left of the payment.");
-  const parts = hops.map(([payment]) => ({ payment, amount }));
+  const parts = hops.map(([payment]) => ({ payment, amount_minor: amount }));
   return { payments: parts.slice(0, 1), trail: parts.slice(1) };
 }
 

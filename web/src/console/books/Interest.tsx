@@ -25,7 +25,7 @@ function Accruals({ page }: { page: ledger.AccrualPage }) {
   const columns: Column<ledger.Accrual>[] = [
     { header: t("review.wallet"), cell: (it) => <Account id={it.wallet} /> },
     { header: t("interest.accruedThrough"), wide: true, cell: (it) => it.accrued_through ?? "—" },
-    { header: t("amount"), align: "end", cell: (it) => <Amount units={it.amount} token={page.token} /> },
+    { header: t("amount"), align: "end", cell: (it) => <Amount units={it.amount_minor} token={page.token} /> },
   ];
   return (
     <>
@@ -71,7 +71,7 @@ export function Interest({ books }: { books: ledger.BooksView }) {
         [t("interest.valueDate"), valueDate || t("books.today")],
         [t(side === "credit" ? "review.takenFrom" : "review.paidTo"), <Party id={counterparty} />],
         [t("support.wallets"), formatNumber(due.length)],
-        [t("interest.total"), <Amount units={due.reduce((sum, it) => sum + it.amount, 0n)} token={token} />],
+        [t("interest.total"), <Amount units={due.reduce((sum, it) => sum + it.amount_minor, 0n)} token={token} />],
       ],
       details: <Accruals page={accruals} />,
       content: (it) => (valueDate ? it.valueDate(valueDate) : it).payInterest({ accruals, counterparty }),

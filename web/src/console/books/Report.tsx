@@ -21,9 +21,12 @@ function rollUp({ lines, categories }: ledger.TrialBalance): Total[] {
     line.category?.split(":").forEach((_, depth, names) => {
       const category = names.slice(0, depth + 1).join(":");
       const [normal_side, before] = [sides.get(category) ?? "credit", totals.get(category)];
-      const [debit, credit] = [line.debit + (before?.debit ?? 0n), line.credit + (before?.credit ?? 0n)];
+      const [debit, credit] = [
+        line.debit_minor + (before?.debit_minor ?? 0n),
+        line.credit_minor + (before?.credit_minor ?? 0n),
+      ];
       const balance = normal_side === "debit" ? debit - credit : credit - debit;
-      totals.set(category, { category, normal_side, debit, credit, balance });
+      totals.set(category, { category, normal_side, debit_minor: debit, credit_minor: credit, balance_minor: balance });
     });
   }
   // A parent's children follow it directly.
@@ -46,7 +49,9 @@ function Export<Row extends Line | Total>({
   const cell = (value: unknown) =>
     value === null ? null : `${typeof value === "bigint" ? unit?.units(value) : value}`;
   const save = () => {
-    const table = [columns, ...rows.map((row) => columns.map((column) => cell(row[column])))];
+    // The file has display units.
+    const titles = columns.map((it) => it.replace(/_minor$/, ""));
+    const table = [titles, ...rows.map((row) => columns.map((column) => cell(row[column])))];
     download(
       `${[name, unit?.symbol, date, height].filter((it) => it !== null).join("-")}.csv`,
       "text/csv",
@@ -62,7 +67,7 @@ function Export<Row extends Line | Total>({
 
 export function Report({ report }: { report: ledger.TrialBalance }) {
   const [t, { token, lines, date, height, time_ms }, tree] = [useT(), report, rollUp(report)];
-  const total = (side: ledger.Side) => lines.reduce((sum, line) => sum + line[side], 0n);
+  const total = (side: ledger.Side) => lines.reduce((sum, line) => sum + line[`${side}_minor`], 0n);
   const [debit, credit] = [total("debit"), total("credit")];
   const amount = (units: bigint) =>
     units === 0n ? <span className="dimmed">—</span> : <Amount units={units} token={token} />;
@@ -71,13 +76,13 @@ export function Report({ report }: { report: ledger.TrialBalance }) {
       header: t(`trial.${side}`),
       align: "end",
       wide,
-      cell: (it) => amount(it[side]),
+      cell: (it) => amount(it[`${side}_minor`]),
     }));
   const treeColumns: Column<Total>[] = [
     { header: t("books.category"), cell: (it) => <TreeName category={it.category} /> },
     { header: t("books.normalSide"), cell: (it) => t(`trial.${it.normal_side}`) },
     ...sides(true),
-    { header: t("trial.balance"), align: "end", cell: (it) => amount(it.balance) },
+    { header: t("trial.balance"), align: "end", cell: (it) => amount(it.balance_minor) },
   ];
   const account = ({ account, category, label }: Line) => (
     <span className="party">
@@ -124,7 +129,7 @@ export function Report({ report }: { report: ledger.TrialBalance }) {
               report={report}
               name="categories"
               rows={tree}
-              columns={["category", "normal_side", "debit", "credit", "balance"]}
+              columns={["category", "normal_side", "debit_minor", "credit_minor", "balance_minor"]}
             />
           }
           flush
@@ -146,7 +151,7 @@ export function Report({ report }: { report: ledger.TrialBalance }) {
             report={report}
             name="trial-balance"
             rows={lines}
-            columns={["account", "category", "label", "accounts", "debit", "credit"]}
+            columns={["account", "category", "label", "accounts", "debit_minor", "credit_minor"]}
           />
         }
         flush

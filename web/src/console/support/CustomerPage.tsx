@@ -69,7 +69,7 @@ function Wallets({ user }: { user: ledger.UserId }) {
     cell: ({ wallet, balance }) =>
       name === "available" && balance?.category?.normal_side === "debit"
         ? t("support.needsNoFunds")
-        : balance && <BalanceAmount units={balance[name]} wallet={wallet.id} token={balance.token} />,
+        : balance && <BalanceAmount units={balance[`${name}_minor`]} wallet={wallet.id} token={balance.token} />,
     align: "end",
     wide,
   });

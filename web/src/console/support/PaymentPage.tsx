@@ -64,7 +64,7 @@ function Hold({ hold }: { hold: ledger.HoldView }) {
 function Payment({ payment }: { payment: ledger.PaymentView }) {
   const [t, common, { id, token, kind, item, failure }] = [useT(), useCommon(), payment];
   const money = (units: bigint) => <Amount units={units} token={token} />;
-  const fee = <Amount units={payment.fee} token={payment.payer_token ?? token} />;
+  const fee = <Amount units={payment.fee_minor} token={payment.payer_token ?? token} />;
   // Between banks, the payee's leg is the one that is refunded or reversed.
   const received = !failure && payment.payee_token !== null && id.replace(/\d+$/, (it) => `${Number(it) - 1}`);
   const terms: Terms = [
@@ -73,12 +73,12 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
       t("review.reason"),
       t.or(`errors.${failure}`, common.or(`errors.${failure}`, REASONS[failure] ?? failure)),
     ],
-    [t("amount"), money(payment.amount)],
+    [t("amount"), money(payment.amount_minor)],
     ...usePaymentNotes(payment),
     received && [t("support.received"), <Id value={received} to={paymentRoute(received)} />],
-    payment.fee > 0n && [t("support.fee"), fee],
-    payment.refunded > 0n && [common("payment.statuses.refunded"), money(payment.refunded)],
-    payment.reversed > 0n && [common("payment.statuses.reversed"), money(payment.reversed)],
+    payment.fee_minor > 0n && [t("support.fee"), fee],
+    payment.refunded_minor > 0n && [common("payment.statuses.refunded"), money(payment.refunded_minor)],
+    payment.reversed_minor > 0n && [common("payment.statuses.reversed"), money(payment.reversed_minor)],
     item?.startsWith("kjp1") && [t("support.hold"), <Id value={item} to={paymentRoute(item)} />],
     item?.startsWith("kjr1") && [t("support.request"), <Id value={item} />],
     kind === "refund" && item && [t("support.original"), <Id value={item} to={paymentRoute(item)} />],
@@ -88,7 +88,7 @@ function Payment({ payment }: { payment: ledger.PaymentView }) {
       {!failure && !received && kind !== "refund" && (
         <Stack>
           <Refund payment={payment} />
-          {payment.refundable > 0n && (
+          {payment.refundable_minor > 0n && (
             <Panel title={t("actions.reverse")}>
               <Stack gap="sm">
                 <Text size="sm">{t("support.reverseHint")}</Text>

@@ -27,12 +27,20 @@ interface Draft {
 }
 
 async function draftOf(kanjo: Kanjo, payment: ledger.PaymentView, form: FormData): Promise<Draft> {
-  const { id, token, from: to, to: from, refundable, evidence } = payment;
+  const { id, token, from: to, to: from, refundable_minor: refundable, evidence } = payment;
   const entered = textOf(form, "amount");
   const amount = entered ? (await kanjo.token(token)).amount(entered).units : refundable;
   if (amount === 0n) throw new InvalidArgumentError("amount", "is zero");
   if (amount > refundable) throw new KanjoError("refund_exceeds_payment", "Less is left of the payment.");
-  const terms = { payment: id, token, from, to, amount, reference: referenceOf(form), evidence: evidence ?? "" };
+  const terms = {
+    payment: id,
+    token,
+    from,
+    to,
+    amount_minor: amount,
+    reference: referenceOf(form),
+    evidence: evidence ?? "",
+  };
   return { operation: { type: "refund", ...terms }, payee: await proveOwner(kanjo, from) };
 }
 
@@ -56,7 +64,7 @@ function Signature({ draft, officer, onDone }: { draft: Draft; officer: Officer;
 }
 
 function ManagerRefund({ call, draft, onDone }: { call: Call; draft: Draft; onDone: () => void }) {
-  const [t, kanjo, { payment, token, amount, reference }] = [useT(), useKanjo(), draft.operation];
+  const [t, kanjo, { payment, token, amount_minor: amount, reference }] = [useT(), useKanjo(), draft.operation];
   // A second click after a lost answer must not refund twice.
   const [idempotencyKey] = useState(() => crypto.randomUUID());
   const refund = useMutation({
@@ -102,7 +110,7 @@ function Confirmation({ draft, onDone }: { draft: Draft; onDone: () => void }) {
 }
 
 function Review({ draft, onDone, onBack }: { draft: Draft; onDone: () => void; onBack: () => void }) {
-  const [t, { payment, token, from, to, amount, reference }] = [useT(), draft.operation];
+  const [t, { payment, token, from, to, amount_minor: amount, reference }] = [useT(), draft.operation];
   return (
     <Panel title={t("review.title")}>
       <Stack ref={focus} tabIndex={-1} className="focus-target stacked-facts">
@@ -133,7 +141,7 @@ export function Refund({ payment }: { payment: ledger.PaymentView }) {
   });
   const { data: draft, error, reset } = drafting;
   if (draft)
-    return <Review draft={draft} onDone={() => (setRefunded(draft.operation.amount), reset())} onBack={reset} />;
+    return <Review draft={draft} onDone={() => (setRefunded(draft.operation.amount_minor), reset())} onBack={reset} />;
   return (
     <Panel title={t("support.kinds.refund")}>
       <form onSubmit={submitting(drafting.mutate)}>
@@ -143,8 +151,10 @@ export function Refund({ payment }: { payment: ledger.PaymentView }) {
               <Amount units={refunded} token={payment.token} />
             </Alert>
           )}
-          <Facts items={[[t("support.refundable"), <Amount units={payment.refundable} token={payment.token} />]]} />
-          {payment.refundable > 0n && (
+          <Facts
+            items={[[t("support.refundable"), <Amount units={payment.refundable_minor} token={payment.token} />]]}
+          />
+          {payment.refundable_minor > 0n && (
             <>
               <Text size="sm">{t("support.refundHint")}</Text>
               <TextInput

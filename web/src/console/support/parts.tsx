@@ -13,7 +13,7 @@ export const paymentRoute = (id: string) => `/console/support/payments/${id}`;
 export const proposalRoute = (action: "freeze" | "unfreeze" | "reverse", subject: string, token: number, freeze = "") =>
   `/console/approvals/new?${new URLSearchParams({ action, subject, token: `${token}`, ...(freeze && { freeze }) })}`;
 
-export const isHold = (item: Item) => "captured" in item;
+export const isHold = (item: Item) => "captured_minor" in item;
 
 export const Customer = ({ id }: { id: string }) => <Account id={id} to={customerRoute(id)} />;
 
@@ -45,10 +45,10 @@ export function useItemColumns(): Column<Item>[] {
   );
   const amount = (it: Item) => (
     <>
-      <Amount units={it.amount} token={it.token} />
+      <Amount units={it.amount_minor} token={it.token} />
       {isHold(it) && (
         <small className="dimmed sub-line">
-          {t("support.reserved")} <Amount units={it.remaining} token={it.token} />
+          {t("support.reserved")} <Amount units={it.remaining_minor} token={it.token} />
         </small>
       )}
       <div className="narrow-only">

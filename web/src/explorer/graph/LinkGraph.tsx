@@ -39,14 +39,14 @@ function summarize(record: ledger.Record) {
     case "wallet_state":
       return [
         <BalanceAmount
-          units={record.balance - (record.extra?.overdraft ?? 0n)}
+          units={record.balance_minor - (record.extra?.overdraft_minor ?? 0n)}
           wallet={record.wallet}
           token={record.token}
         />,
         <Name id={record.wallet} />,
       ];
     case "token":
-      return [<Amount units={record.issued - record.redeemed} token={record} />];
+      return [<Amount units={record.issued_minor - record.redeemed_minor} token={record} />];
     default:
       return [
         "id" in record && <span className="mono">{shorten(`${record.id}`)}</span>,

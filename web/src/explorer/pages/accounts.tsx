@@ -39,15 +39,15 @@ type Filters = { owner?: string; category?: string; external_id?: string; namesp
 function Balances({ wallet }: { wallet: string }) {
   const { data } = useLedger(["wallet", wallet], (kanjo, options) => kanjo.wallet(wallet, options));
   const term = useTerm();
-  const held = data?.balances.filter((it) => it.booked || it.reserved || it.frozen) ?? [];
+  const held = data?.balances.filter((it) => it.booked_minor || it.reserved_minor || it.frozen) ?? [];
   return (
     <span className="inline-list">
       {held.slice(0, BALANCES_SHOWN).map((it) => (
         <span key={it.token}>
-          <BalanceAmount units={it.booked} wallet={wallet} token={it.token} />
-          {it.reserved > 0n && (
+          <BalanceAmount units={it.booked_minor} wallet={wallet} token={it.token} />
+          {it.reserved_minor > 0n && (
             <small className="dimmed sub-line">
-              {term("reserved")} <Amount units={it.reserved} token={it.token} />
+              {term("reserved")} <Amount units={it.reserved_minor} token={it.token} />
             </small>
           )}
           {it.frozen && <small className="bad sub-line">{term("frozen")}</small>}

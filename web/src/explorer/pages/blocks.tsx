@@ -37,7 +37,7 @@ function Fees({ fees, max = Infinity }: { fees: ledger.TokenAmount[]; max?: numb
   if (fees.length === 0) return <span className="dimmed">—</span>;
   return (
     <span className="inline-list">
-      {fees.slice(0, max).map(({ token, amount }) => (
+      {fees.slice(0, max).map(({ token, amount_minor: amount }) => (
         <Amount key={token} units={amount} token={token} />
       ))}
       {fees.length > max && "…"}

@@ -67,9 +67,21 @@ function Traffic({ id }: { id: string }) {
               cell: ({ record }) => (record.guest ? <Id value={record.guest} /> : t("bridges.own")),
               wide: true,
             },
-            { header: term("daily"), cell: ({ record }) => amount(record.limits.daily, record.token), align: "end" },
-            { header: term("in_flight"), cell: ({ record }) => amount(record.in_flight, record.token), align: "end" },
-            { header: term("shortfall"), cell: ({ record }) => amount(record.shortfall, record.token), align: "end" },
+            {
+              header: term("daily"),
+              cell: ({ record }) => amount(record.limits.daily_minor, record.token),
+              align: "end",
+            },
+            {
+              header: term("in_flight"),
+              cell: ({ record }) => amount(record.in_flight_minor, record.token),
+              align: "end",
+            },
+            {
+              header: term("shortfall"),
+              cell: ({ record }) => amount(record.shortfall_minor, record.token),
+              align: "end",
+            },
           ]}
         />
       </Reported>
@@ -94,7 +106,7 @@ function Traffic({ id }: { id: string }) {
             },
             { header: t("bridges.address"), cell: (it) => <Id value={it.record.address} />, wide: true },
             { header: term("status"), cell: (it) => <TransferStatus {...it.record} /> },
-            { header: term("amount"), cell: ({ record }) => amount(record.amount, record.token), align: "end" },
+            { header: term("amount"), cell: ({ record }) => amount(record.amount_minor, record.token), align: "end" },
           ]}
         />
       </Reported>

@@ -81,9 +81,9 @@ function Balances({ address }: { address: string }) {
     },
     { live: true },
   );
-  const amount = ({ balance, extra, wallet, token }: Row<"wallet_state">) => (
+  const amount = ({ balance_minor: balance, extra, wallet, token }: Row<"wallet_state">) => (
     <Booked
-      of={{ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }}
+      of={{ balance_minor: balance - (extra?.overdraft_minor ?? 0n), reserved_minor: extra?.reserved_minor ?? 0n }}
       {...{ wallet, token }}
     />
   );

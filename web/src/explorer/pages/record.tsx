@@ -23,9 +23,18 @@ function keyOf(text: string): ledger.RowKey {
 function RecordFields({ record }: { record: ledger.Record }) {
   const omit = ["table", "id", "links", "chain"];
   if (record.table !== "pending") return <Fields of={record} omit={omit} />;
-  const { token, from, to, amount, captured, tolerance, ...rest } = record;
-  const hold = { token, from, to, amount, captured, reserved: remainingOf(record), tolerance, ...rest };
-  return <Fields of={hold} omit={[...omit, "counted", "counted_ms", "changes"]} />;
+  const { token, from, to, amount_minor, captured_minor, tolerance_minor, ...rest } = record;
+  const hold = {
+    token,
+    from,
+    to,
+    amount_minor,
+    captured_minor,
+    reserved_minor: remainingOf(record),
+    tolerance_minor,
+    ...rest,
+  };
+  return <Fields of={hold} omit={[...omit, "counted_minor", "counted_ms", "changes"]} />;
 }
 
 /** Whoever knows a request's id may read it, but its proof needs the scope `read-all`. */

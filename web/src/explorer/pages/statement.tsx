@@ -50,10 +50,10 @@ export function Booked({ of, wallet, token }: { of: Balances; wallet: string; to
   return (
     <>
       <BalanceAmount units={bookedBalance(of)} {...{ wallet, token }} />
-      {of.reserved > 0n && (
+      {of.reserved_minor > 0n && (
         <small className="dimmed sub-line">
-          {term("reserved")} <Amount units={of.reserved} token={token} /> · {term("available")}{" "}
-          <BalanceAmount units={of.balance} {...{ wallet, token }} />
+          {term("reserved")} <Amount units={of.reserved_minor} token={token} /> · {term("available")}{" "}
+          <BalanceAmount units={of.balance_minor} {...{ wallet, token }} />
         </small>
       )}
     </>
@@ -72,10 +72,10 @@ function useLineColumns({ wallet, token }: Row<"wallet_state">): Column<JournalL
     );
   const amount = (it: JournalLine) =>
     isBooked(it.posting) ? (
-      <Amount units={it.side === "debit" ? -it.posting.amount : it.posting.amount} token={token} signed />
+      <Amount units={it.side === "debit" ? -it.posting.amount_minor : it.posting.amount_minor} token={token} signed />
     ) : (
       <span className="dimmed">
-        <Amount units={it.posting.amount} token={token} />
+        <Amount units={it.posting.amount_minor} token={token} />
         <small className="sub-line">{t("statement.notBooked")}</small>
       </span>
     );
@@ -110,7 +110,7 @@ function useLineColumns({ wallet, token }: Row<"wallet_state">): Column<JournalL
     },
     {
       header: term("available"),
-      cell: (it) => <BalanceAmount units={it.after.balance} {...{ wallet, token }} />,
+      cell: (it) => <BalanceAmount units={it.after.balance_minor} {...{ wallet, token }} />,
       align: "end",
       wide: true,
     },

@@ -43,7 +43,7 @@ export function TokensPage() {
             },
             { header: t("columns.name"), cell: (it) => <SafeText>{it.name}</SafeText> },
             { header: t("tokens.issuer"), cell: (it) => <Account id={it.issuer} />, wide: true },
-            { header: t("tokens.supply"), cell: (it) => <Amount units={it.supply} token={it} />, align: "end" },
+            { header: t("tokens.supply"), cell: (it) => <Amount units={it.supply_minor} token={it} />, align: "end" },
           ]}
           rowKey={(it) => it.id}
           empty={t("tokens.none")}
@@ -59,13 +59,13 @@ function Supply({ token }: { token: Row<"token"> }) {
     <Stack>
       <div className="transfer">
         <strong>
-          <Amount units={token.issued - token.redeemed} token={token} />
+          <Amount units={token.issued_minor - token.redeemed_minor} token={token} />
         </strong>
       </div>
       <Facts
         items={[
-          [term("issued"), <Amount units={token.issued} token={token} />],
-          [term("redeemed"), <Amount units={token.redeemed} token={token} />],
+          [term("issued"), <Amount units={token.issued_minor} token={token} />],
+          [term("redeemed"), <Amount units={token.redeemed_minor} token={token} />],
           [t("tokens.issuer"), <Account id={token.issuer} />],
           [term("decimals"), token.decimals],
           [term("number"), token.id],
@@ -80,13 +80,13 @@ const POLICY_FLAGS = ["freezable", "seizable", "allow_list", "credit", "floors",
 
 function Policy({ policy, token }: { policy: ledger.Policy; token: Row<"token"> }) {
   const [t, term, language] = [useT(), useTerm(), useLanguage()];
-  const { fee, reversal, supply_cap, classes = [], notice_ms } = policy;
+  const { fee, reversal, supply_cap_minor: supply_cap, classes = [], notice_ms } = policy;
   const none = <span className="dimmed">{t("none")}</span>;
   const flag = (name: (typeof POLICY_FLAGS)[number]) =>
     [t(`tokens.${name}`), policy[name] ? t("yes") : <span className="dimmed">{t("no")}</span>] as const;
   const rate = fee && (
     <>
-      <Amount units={fee.flat} token={token} /> + {fee.basis_points / 100}%
+      <Amount units={fee.flat_minor} token={token} /> + {fee.basis_points / 100}%
     </>
   );
   return (
@@ -138,9 +138,9 @@ function Policies({ token }: { token: Row<"token"> }) {
 }
 
 function Holders({ token }: { token: Row<"token"> }) {
-  const [t, supply] = [useT(), token.issued - token.redeemed];
+  const [t, supply] = [useT(), token.issued_minor - token.redeemed_minor];
   const [total, setTotal] = useState<number>();
-  const share = ({ amount }: ledger.Holder) => {
+  const share = ({ amount_minor: amount }: ledger.Holder) => {
     const percent = supply > 0n ? Number((amount * 10_000n) / supply) / 100 : 0;
     return (
       <span className="share">
@@ -167,7 +167,7 @@ function Holders({ token }: { token: Row<"token"> }) {
         }}
         columns={[
           { header: t("columns.wallet"), cell: (it) => <Account id={it.wallet} /> },
-          { header: t("columns.amount"), cell: (it) => <Amount units={it.amount} token={token} />, align: "end" },
+          { header: t("columns.amount"), cell: (it) => <Amount units={it.amount_minor} token={token} />, align: "end" },
           { header: t("tokens.share"), cell: share, align: "end" },
         ]}
         rowKey={(it) => it.wallet}

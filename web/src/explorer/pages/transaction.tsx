@@ -56,12 +56,12 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
   for (const entry of view.entries.filter((it) => it.kind === "payment")) {
     const operation = proof.fact.transaction.body.operations[entry.operation];
     if (operation?.type !== "transfer" && operation?.type !== "pay_request") continue;
-    const { token, amount, from, to } = operation;
+    const { token, amount_minor: amount, from, to } = operation;
     const { reference } = operation.type === "transfer" ? operation : entry;
     const sides = entry.direction === "debit" ? [from, to] : [to, from];
     ensureSame(
       "a payment",
-      [entry.token, entry.amount, entry.wallet, entry.counterparty, entry.reference],
+      [entry.token, entry.amount_minor, entry.wallet, entry.counterparty, entry.reference],
       [token, amount, ...sides, reference],
     );
   }
@@ -79,7 +79,7 @@ function Transfer({
   return (
     <div className="transfer" data-failed={hasFailed || undefined}>
       <strong>
-        <Amount units={transfer.amount} token={transfer.token} />
+        <Amount units={transfer.amount_minor} token={transfer.token} />
       </strong>
       <div className="flow">
         <div>
@@ -105,7 +105,7 @@ const isNested = (it: ledger.Operation) => it.type === "contract" || it.type ===
 
 /** An operation on a hold does not name the token of its amount, so that comes from the hold's proof. */
 function OperationFields({ operation }: { operation: ledger.Operation }) {
-  const [t, hold] = [useT(), "pending" in operation && "amount" in operation && operation.pending];
+  const [t, hold] = [useT(), "pending" in operation && "amount_minor" in operation && operation.pending];
   const { data } = useLedger(
     ["token-of-hold", hold],
     (kanjo, options) => kanjo.proveItem("pending_payments", idKey(`${hold}`), options),
@@ -115,7 +115,7 @@ function OperationFields({ operation }: { operation: ledger.Operation }) {
   const fields = isNested(operation)
     ? { ...operation.operation, type: operation.type }
     : operation.type === "split"
-      ? { ...operation, amount: operation.amount ?? t("fields.everything") }
+      ? { ...operation, amount_minor: operation.amount_minor ?? t("fields.everything") }
       : operation;
   const token = record?.table === "pending" ? record.token : undefined;
   return <Fields of={fields} omit={["type", "evidence"]} token={token} />;

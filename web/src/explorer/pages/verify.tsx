@@ -35,9 +35,9 @@ function parseGenesis(text: string | undefined): ledger.Genesis | null {
 
 /** Returns a balance, which is divided only if money is on hold. */
 const amountsOf = (it: Balances) =>
-  it.reserved > 0n
-    ? { booked: bookedBalance(it), reserved: it.reserved, available: it.balance }
-    : { balance: it.balance };
+  it.reserved_minor > 0n
+    ? { booked_minor: bookedBalance(it), reserved_minor: it.reserved_minor, available_minor: it.balance_minor }
+    : { balance_minor: it.balance_minor };
 
 /** Returns the parts of a fact that a reader needs. The rest is hashes that the check has used. */
 function essenceOf(fact: Fact): object {
@@ -47,9 +47,12 @@ function essenceOf(fact: Fact): object {
       return { transaction_id: fact.receipt.id, result: fact.receipt.result, author, operations };
     }
     case "wallet": {
-      const balances = fact.states.map(({ token, balance, extra }) => ({
+      const balances = fact.states.map(({ token, balance_minor: balance, extra }) => ({
         token,
-        ...amountsOf({ balance: balance - (extra?.overdraft ?? 0n), reserved: extra?.reserved ?? 0n }),
+        ...amountsOf({
+          balance_minor: balance - (extra?.overdraft_minor ?? 0n),
+          reserved_minor: extra?.reserved_minor ?? 0n,
+        }),
       }));
       return {
         wallet: fact.wallet.id,

@@ -25,10 +25,11 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
   if (proof.fact.kind === "absence") return proof;
   const view = await kanjo.wallet(id, options);
   ensureSame("the owner", view.owner, proof.fact.wallet.owner);
-  for (const { token, version, balance, extra } of proof.fact.states) {
+  for (const { token, version, balance_minor: balance, extra } of proof.fact.states) {
     const reported = view.balances.find((it) => it.token === token && it.version === version);
-    const proven = [balance, extra?.reserved ?? 0n, extra?.overdraft ?? 0n];
-    if (reported) ensureSame("a balance", [reported.balance, reported.reserved, reported.overdraft], proven);
+    const proven = [balance, extra?.reserved_minor ?? 0n, extra?.overdraft_minor ?? 0n];
+    if (reported)
+      ensureSame("a balance", [reported.balance_minor, reported.reserved_minor, reported.overdraft_minor], proven);
   }
   return { ...proof, view };
 }
@@ -51,7 +52,7 @@ function Balance({
   onChoose: () => void;
 }) {
   const [term, { wallet, token, extra }] = [useTerm(), state];
-  const [own, reserved] = [state.balance - (extra?.overdraft ?? 0n), extra?.reserved ?? 0n];
+  const [own, reserved] = [state.balance_minor - (extra?.overdraft_minor ?? 0n), extra?.reserved_minor ?? 0n];
   const part = (name: string, units: bigint) => (
     <small className="dimmed">
       {term(name)} <BalanceAmount {...{ units, wallet, token }} />
@@ -64,7 +65,7 @@ function Balance({
       </strong>
       {reserved > 0n && part("reserved", reserved)}
       {reserved > 0n && part("available", own)}
-      {!!extra?.claims && part("claims", extra.claims)}
+      {!!extra?.claims_minor && part("claims", extra.claims_minor)}
     </button>
   );
 }
