@@ -4,7 +4,7 @@
 //! each denial would be recorded as an attack.
 
 use kanjo_api::health::Problem;
-use kanjo_api::{QuotasView, TokenView};
+use kanjo_api::{AuthorityView, QuotasView, TokenView};
 use kanjo_cli_kit::home::AddressBook;
 use kanjo_client::{Client, ClientError, Optional as _, now_ms};
 use kanjo_types::money::Role;
@@ -83,6 +83,24 @@ fn tokens(client: &Client, book: &AddressBook) -> Warnings {
         );
         (!roles.is_empty()).then(|| Problem::new("sole_officer", message))
     });
+    let manager = book.users.iter().find(|(name, _)| is_manager(book, name)).map(|(_, id)| id);
+    let unreachable = currencies().flat_map(|token| {
+        // The manager proposes freezes and chargebacks, but approves nothing.
+        let needs_manager = move |it: &&AuthorityView| {
+            let officers = it.holders.iter().filter(|user| Some(*user) != manager).count();
+            it.threshold > 1
+                && officers < usize::from(it.threshold)
+                && ![Role::Freezer, Role::Reverser].contains(&it.role)
+        };
+        token.authorities.iter().filter(needs_manager).map(|it| {
+            let (role, symbol) = (it.role.name(), &token.symbol);
+            let message = format!(
+                "The {role}s of {symbol} need the approval of the Wallets Manager, which never \
+                 gives it. Add an officer: kanjo token role set {symbol} {role}=USER,USER:2"
+            );
+            Problem::new("too_few_officers", message)
+        })
+    });
     let charging = currencies().filter(charges_treasury).map(|TokenView { symbol, .. }| {
         let message = format!(
             "Withdrawals of {symbol} have a fee, so no full balance can be withdrawn. Run: kanjo \
@@ -90,12 +108,17 @@ fn tokens(client: &Client, book: &AddressBook) -> Warnings {
         );
         Problem::new("treasury_pays_fee", message)
     });
-    Ok(sole.chain(charging).collect())
+    Ok(sole.chain(unreachable).chain(charging).collect())
+}
+
+/// Returns whether the user with this local name is the Wallets Manager's.
+fn is_manager(book: &AddressBook, name: &str) -> bool {
+    book.treasury.is_some() && book.wallets.get(name) == book.treasury.as_ref()
 }
 
 fn quotas(client: &Client, book: &AddressBook) -> Warnings {
     let mut users = Vec::from_iter(&book.users);
-    users.sort_by_key(|(name, _)| book.wallets.get(*name) != book.treasury.as_ref());
+    users.sort_by_key(|(name, _)| !is_manager(book, name));
     let mut found = Vec::new();
     for (name, user) in users.into_iter().take(CHECKED_MAX) {
         let quotas = client.user(*user).optional()?.and_then(|it| it.quotas);

@@ -268,6 +268,14 @@ pub(super) async fn lift(
         let own = record.filter(|it| it.maker == manager.user).map(|it| it.action);
         let Some(AdminAction::Freeze { token, target, .. }) = own else { return Err(unknown()) };
         manager.frozen_customer(target)?.ok_or_else(unknown)?;
+        // The ledger would find this out only when the last officer approves.
+        let row = manager.prover.record(Table::Freezes, RowKey::freeze(token, target));
+        let row = row.map_err(problem::of_proof)?;
+        if !matches!(row, Some(Record::Freeze(it)) if it.freezes.iter().any(|it| it.action == freeze))
+        {
+            let detail = format!("The freeze {freeze} has been lifted, or was never approved.");
+            return Err(problem::invalid(ResultCode::NotFrozen.code(), &detail, "id"));
+        }
         let action = AdminAction::Unfreeze { token, target, freeze };
         manager.order((token, "id"), action, Reason { code, reference })
     };

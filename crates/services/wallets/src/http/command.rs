@@ -218,7 +218,7 @@ impl Manager {
         match (result, operation) {
             (ResultCode::ClaimOpen, _) => Some(
                 "The payer owes money from a chargeback; see `owed` in its balances. Once it has \
-                 the funds, settle that with 'kanjo claim list' and 'kanjo claim settle'."
+                 the funds, pay that with POST /v1/customers/{customer}/repay."
                     .to_owned(),
             ),
             (ResultCode::WalletUnavailable, _) => Some(

@@ -132,7 +132,7 @@ pub(super) struct Balance {
     /// The booked balance, as on a statement: the balance and the held money.
     booked: SignedDecimal,
     /// What chargebacks could not take from the wallet. While it is above zero, the wallet cannot
-    /// pay.
+    /// pay; see `/v1/customers/{customer}/repay`.
     owed: Decimal,
     /// The payments that freezes block now; null if there are none.
     #[schema(value_type = Option<schema::Direction>)]

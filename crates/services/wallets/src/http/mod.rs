@@ -15,6 +15,7 @@ mod monitoring;
 mod payee_names;
 mod payment_requests;
 mod payments;
+mod repayments;
 mod schedules;
 mod splits;
 mod statements;
@@ -68,6 +69,7 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/holds/{id}/extend", SUBMIT),
     ("POST", "/v1/splits", SUBMIT),
     ("POST", "/v1/splits/{id}/refund", SUBMIT),
+    ("POST", "/v1/customers/{customer}/repay", SUBMIT),
     ("POST", "/v1/batches", SUBMIT),
     ("POST", "/v1/exchanges", SUBMIT),
     ("POST", "/v1/schedules", SUBMIT),
@@ -164,6 +166,7 @@ pub(crate) fn router(
         .route("/v1/customers", post(customers::create).get(customers::list))
         .route("/v1/customers/{customer}", post(customers::update).get(customers::get))
         .route("/v1/customers/{customer}/close", post(customers::close))
+        .route("/v1/customers/{customer}/repay", post(repayments::create))
         .route("/v1/customers/{customer}/balances", get(customers::balances))
         .route("/v1/customers/{customer}/statement", get(statements::statement))
         .route("/v1/customers/{customer}/payee-name", post(payee_names::set).get(payee_names::get))
@@ -235,7 +238,7 @@ pub(crate) fn router(
     ),
     paths(
         customers::create, customers::list, customers::get, customers::update, customers::close,
-        customers::balances, statements::statement,
+        customers::balances, repayments::create, statements::statement,
         payee_names::set, payee_names::erase, payee_names::get,
         payments::top_up, payments::withdraw, payments::pay, payments::refund, payments::get,
         payments::find, splits::create, exchanges::create, statements::outcome,

@@ -16,20 +16,25 @@ fn assert_every_filter_finds_what_matches(app: &App) {
     let top_up = app.post("top-ups", "", order(funding("50"), "bank-1")).id();
     let payment = app.post("payments", "", order(yen("10"), "order-1")).id();
     app.post("refunds", "", json!({ "payment": payment, "amount": "4" })).ok();
+    app.post("refunds", "", order(json!({ "payment": payment, "amount": "1" }), "back-1")).ok();
     app.post("withdrawals", "", order(funding("7"), "out-1")).ok();
     app.post("payments", "", order(yen("9000"), "order-2")).is(422, "insufficient_funds");
     app.post("withdrawals", "", order(funding("9000"), "out-2")).is(422, "insufficient_funds");
     app.post("refunds", "", json!({ "payment": top_up })).is(422, "not_refundable");
     for (query, expected) in [
-        ("customer=alice", json!(["withdrawal", "refund", "payment", "top_up", "top_up"])),
-        ("customer=shop&token=JPY", json!(["refund", "payment"])),
+        (
+            "customer=alice",
+            json!(["withdrawal", "refund", "refund", "payment", "top_up", "top_up"]),
+        ),
+        ("customer=shop&token=JPY", json!(["refund", "refund", "payment"])),
         ("kind=top_up&customer=alice&token=JPY&max_amount=50", json!(["top_up"])),
         ("kind=payment", json!(["payment"])),
         ("external_id=bank-1&customer=alice&token=JPY&status=paid", json!(["top_up"])),
         ("external_id=bank-1&customer=shop", json!([])),
         ("external_id=out-1&kind=withdrawal", json!(["withdrawal"])),
-        ("external_id=order-1", json!(["payment", "refund"])),
-        ("external_id=order-1&kind=refund&customer=shop", json!(["refund"])),
+        ("external_id=order-1", json!(["payment", "refund", "refund"])),
+        ("external_id=back-1", json!(["refund"])),
+        ("external_id=order-1&kind=refund&customer=shop", json!(["refund", "refund"])),
         ("external_id=order-2", json!(["payment"])),
         ("external_id=out-2&customer=alice", json!(["withdrawal"])),
         ("external_id=order-2&status=paid", json!([])),
@@ -39,7 +44,7 @@ fn assert_every_filter_finds_what_matches(app: &App) {
         assert_eq!(kinds(app, query), expected, "{query}");
     }
     let statement = app.get("customers/alice/statement?token=JPY").ok();
-    let booked = json!(["top_up", "top_up", "payment", "refund", "withdrawal"]);
+    let booked = json!(["top_up", "top_up", "payment", "refund", "refund", "withdrawal"]);
     assert_eq!(each(&statement["entries"], "kind"), booked);
     app.get("payments?kind=gift").is(400, "bad_request");
     let disguised = with(with(yen("1"), "to", "treasury"), "reference", "withdrawal");
@@ -190,6 +195,7 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
     assert_eq!(pay().status, 422);
     approve(&app, &lift);
     pay().ok();
+    app.post(&lift, "", json!({ "reason": "CLEARED" })).is(422, "not_frozen");
     let reversed = || shop.get(&format!("payments/{payment}")).ok()["reversed"].take();
     let approve = propose("chargebacks", chargeback);
     assert_eq!(reversed(), "2.50");
@@ -200,7 +206,7 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
 
 #[test]
 fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declines_nothing() {
-    let (_dev, app) = start();
+    let (dev, app) = start();
     let request = app.post("payment-requests", "", order(invoice("5"), "invoice")).id();
     let hold = app.post("holds", "", order(yen("7"), "stay")).id();
     let early = app.post("payments", "", order(yen("7"), "stay"));
@@ -221,6 +227,8 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
     let events = app.get("events?limit=100").ok()["events"].take();
     assert!(!events.to_string().contains("declined"), "{events}");
     assert_eq!(kinds(&app, "status=failed"), json!([]));
+    let of_node = kanjo_apps::get(&format!("{}/v1/events?limit=100", dev.api)).unwrap();
+    assert!(!of_node.to_string().contains("payment.declined"), "{of_node}");
     // The money that the issuer gave to the treasury is no top-up.
     assert_eq!(each(&events, "type")[0], "funds.moved");
     assert_eq!(kinds(&app, "kind=top_up"), json!(["top_up"]));
@@ -241,7 +249,7 @@ fn a_capture_after_the_rest_of_a_hold_was_released_is_declined_and_is_no_duplica
 }
 
 #[test]
-fn a_chargeback_that_leaves_a_claim_shows_what_is_owed() {
+fn a_chargeback_that_leaves_a_claim_shows_what_is_owed_until_it_is_repaid() {
     let (dev, app) = start();
     kanjo(
         &dev,
@@ -260,8 +268,18 @@ fn a_chargeback_that_leaves_a_claim_shows_what_is_owed() {
     app.post("chargebacks", "", chargeback).ok();
     let shown = app.get(&format!("payments/{payment}")).ok();
     assert_includes(&shown, &json!({ "reversed": "100.00", "unrecovered": "60.00" }));
-    app.post("top-ups", "", of_shop("70")).ok();
-    assert_eq!(app.get("customers/shop/balances").ok()["balances"][0]["owed"], "60.00");
+    let repay = |key| app.post("customers/shop/repay", key, json!({ "token": "USD" }));
+    assert!(repay("").text.contains("Top it up first"));
+    app.post("top-ups", "", of_shop("20")).ok();
+    let first = repay("once");
+    assert_eq!(first.ok()["amount"], "20.00");
+    app.post("top-ups", "", of_shop("50")).ok();
+    assert_eq!(repay("once"), first.replayed());
+    assert_eq!(app.get("customers/shop/balances").ok()["balances"][0]["owed"], "40.00");
     let refused = app.post("withdrawals", "", of_shop("1"));
-    assert!(refused.text.contains("kanjo claim settle"), "{}", refused.text);
+    assert!(refused.text.contains("/repay"), "{}", refused.text);
+    assert_eq!(repay("").ok()["amount"], "40.00");
+    repay("").is(422, "nothing_to_pay");
+    assert_eq!(app.get(&format!("payments/{payment}")).ok()["unrecovered"], "0.00");
+    app.post("withdrawals", "", of_shop("10")).ok();
 }

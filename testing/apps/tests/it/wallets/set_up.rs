@@ -56,6 +56,9 @@ fn the_manager_of_a_development_ledger_is_an_ordinary_user_whose_limits_are_expl
 
     kanjo(&dev, "token policy set USD --fee-treasury manager");
     withdraw().ok();
+    kanjo(&dev, "token role set USD issuer=operator,manager:2");
+    let warnings = each(&kanjo(&dev, "status")["warnings"], "code");
+    assert!(warnings.as_array().unwrap().contains(&json!("too_few_officers")), "{warnings}");
 }
 
 fn command(dir: &Path, args: &str) -> Command {
