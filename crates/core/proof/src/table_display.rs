@@ -5,7 +5,7 @@ use crate::display::{MoneyFormat, RecordLine};
 use crate::ranges::{PrimaryKeyFilter, VerifiedRange};
 use crate::utc::{Utc, UtcDate};
 use kanjo_types::record::Record;
-use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
+use kanjo_types::relation::{ColumnState, ColumnType, Definition, RelationRecord};
 use kanjo_types::row::{
     DAY_MICROSECONDS, RowRecord, Value, ordered_key, relation_bounds, relation_of_key,
 };
@@ -121,7 +121,8 @@ fn matches_filter(filter: Option<&PrimaryKeyFilter>, table: &Definition, values:
     key >= from && (key <= to || key.starts_with(&to))
 }
 
-/// Displays a row with its column names.
+/// Displays a row with its column names. It marks the values that the version does not hold, and
+/// those that the table no longer shows.
 struct RowLine<'a> {
     row: &'a RowRecord,
     values: &'a [Value],
@@ -130,10 +131,20 @@ struct RowLine<'a> {
 
 impl Display for RowLine<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        for (number, (at, column)) in self.table.visible().enumerate() {
-            let comma = if number == 0 { "" } else { ", " };
+        let mut comma = "";
+        for (at, column) in (0..).zip(&self.table.columns) {
+            let written = self.values.get(usize::from(at));
+            let remark = match (column.state, written) {
+                (ColumnState::Hidden, _) | (ColumnState::Dropped, None | Some(Value::Null)) => {
+                    continue;
+                }
+                (ColumnState::Dropped, Some(_)) => " (written, but its column was dropped)",
+                (ColumnState::Visible, None) => " (not written: the default of a later column)",
+                (ColumnState::Visible, Some(_)) => "",
+            };
             let value = ValueDisplay(self.table.value(self.values, at), column.kind);
-            write!(f, "{comma}{} = {value}", column.name)?;
+            write!(f, "{comma}{} = {value}{remark}", column.name)?;
+            comma = ", ";
         }
         write!(f, " (version {})", self.row.links.version)
     }

@@ -28,7 +28,7 @@ impl IntoSqlError for LogError {
         match self {
             Self::Unavailable(_) => SqlError::new(code::UNAVAILABLE, self.to_string())
                 .hint("SQL never serves rows that may be stale; try again when the node is back"),
-            Self::Read(message) => SqlError::new(code::IO, message),
+            Self::Pruned(message) | Self::Read(message) => SqlError::new(code::IO, message),
         }
     }
 }

@@ -11,6 +11,9 @@ pub enum LogError {
     /// The node that holds the log is unreachable or not ready. A retry may succeed.
     #[error("the node is unavailable: {0}")]
     Unavailable(String),
+    /// The node has pruned the block.
+    #[error("{0}")]
+    Pruned(String),
     /// The data is missing or damaged.
     #[error("{0}")]
     Read(String),

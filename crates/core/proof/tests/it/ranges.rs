@@ -8,7 +8,7 @@ use kanjo_proof::ranges::{ProvenRange, RangesProof};
 use kanjo_proof::{Fact, PrimaryKeyFilter, Proof, ProofError};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::relation::{Column, ColumnType, Definition, RelationKind};
+use kanjo_types::relation::{Column, ColumnState, ColumnType, Definition, RelationKind};
 use kanjo_types::relation::{Lease, LeaseState, NumericBounds, RelationRecord};
 use kanjo_types::row::{
     ReplacedRow, RowOrigin, RowRecord, Value, key_bounds, relation_bounds, row_key,
@@ -90,6 +90,22 @@ fn describe(ledger: &Ledger, from: RowKey, to: RowKey, filter: Option<PrimaryKey
 fn point_query(id: i64) -> (RowKey, Option<PrimaryKeyFilter>) {
     let key = vec![Value::Integer(id)];
     (row_key(SHOP, &key).expect("a key"), Some(PrimaryKeyFilter::Key(key)))
+}
+
+#[test]
+fn a_value_that_the_row_does_not_hold_is_marked_and_a_dropped_one_is_shown() {
+    let mut table = shop_record();
+    let RelationKind::Table(definition) = &mut table.kind else { panic!("a table") };
+    definition.columns[2].state = ColumnState::Dropped;
+    let added = Some(Value::Integer(1));
+    definition.columns.push(Column { added, ..Column::new("price", ColumnType::Integer) });
+    let rows = vec![Record::Relation(Box::new(table)), item(1, Some(("pen", "9000")))];
+    let (key, filter) = point_query(1);
+    assert_eq!(
+        describe(&Ledger::new(1, rows), key, key, filter),
+        "row of table shop: id = 1, name = 'pen', price = 9000 (written, but its column was \
+         dropped), price = 1 (not written: the default of a later column) (version 1) is current"
+    );
 }
 
 #[test]

@@ -18,6 +18,9 @@ pub(super) struct RemoteLog(pub Arc<Feed>);
 impl From<FollowError> for LogError {
     fn from(error: FollowError) -> Self {
         match &error {
+            FollowError::Node(cause) if cause.code() == Some("dropped") => {
+                Self::Pruned(error.to_string())
+            }
             FollowError::Node(cause) if !cause.is_temporary() => Self::Read(error.to_string()),
             FollowError::InvalidBlock { .. } => Self::Read(error.to_string()),
             _ => Self::Unavailable(error.to_string()),

@@ -5,7 +5,7 @@ use crate::error::{Result, SqlResultExt as _};
 use crate::providers::scope::ask_node;
 use crate::query::catalog::Catalog;
 use kanjo_api::history::{LinkedVersion, VersionLink};
-use kanjo_mvcc::LogSource;
+use kanjo_mvcc::{LogError, LogSource};
 use kanjo_sql_types::Environment;
 use kanjo_types::stored::Block;
 use parking_lot::Mutex;
@@ -88,13 +88,21 @@ impl CachedLog {
 
     /// Returns a final block. A cached block may carry an older certificate than the log does.
     pub(crate) fn block(&self, height: u64, env: &dyn Environment) -> Result<Arc<Block>> {
+        self.read(height, env)?.sql()
+    }
+
+    fn read(&self, height: u64, env: &dyn Environment) -> Result<Result<Arc<Block>, LogError>> {
         if let Some(block) = self.blocks.lock().get(height) {
-            return Ok(block);
+            return Ok(Ok(block));
         }
         let log = Arc::clone(&self.log);
-        let block = ask_node(env, move || log.block(height))?.sql()?;
-        self.blocks.lock().put_block(&block);
-        Ok(block)
+        let block = ask_node(env, move || log.block(height))?;
+        Ok(block.inspect(|block| self.blocks.lock().put_block(block)))
+    }
+
+    /// Returns whether the node has pruned a block.
+    pub(crate) fn is_pruned(&self, height: u64, env: &dyn Environment) -> Result<bool> {
+        Ok(matches!(self.read(height, env)?, Err(LogError::Pruned(_))))
     }
 
     /// Returns the version to which a link leads.

@@ -4,7 +4,8 @@
 //! Otherwise the block log is scanned once over the requested heights.
 
 use super::RetiredScan;
-use super::versions::{Effects, LoggedVersion, META_COLUMNS, MetaColumn, deleted_key};
+use super::definitions::Definitions;
+use super::versions::{AS_WRITTEN, Effects, LoggedVersion, META_COLUMNS, MetaColumn, written_row};
 use super::walk::ChainWalker;
 use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError, SqlResultExt as _};
@@ -13,7 +14,7 @@ use crate::providers::cursor::batched;
 use crate::providers::keys::Range;
 use crate::providers::log_scan::{BlockScan, LOGGED_ROWS, heights};
 use crate::providers::read_rows::{StateReader, StateTable};
-use crate::providers::relation::{key_ranges, read_values};
+use crate::providers::relation::key_ranges;
 use crate::providers::scope::{Scope, scope_of};
 use crate::providers::values::{check_read_only, index, read_columns};
 use crate::query::catalog::Relation;
@@ -78,7 +79,8 @@ impl HistoryTable {
 
     fn new(base: Base, mut schema: TableSchema, as_of: Option<u64>) -> Self {
         let (mut added, mut height) = (Vec::new(), String::new());
-        for column in META_COLUMNS {
+        let as_written = matches!(base, Base::User(_)).then_some(&AS_WRITTEN);
+        for column in META_COLUMNS.iter().chain(as_written) {
             let is_taken = |name: &str| {
                 schema
                     .visible
@@ -158,11 +160,13 @@ impl catalog::Table for HistoryTable {
                         ranges.iter().for_each(|(from, to)| reads.range(number, *from, *to))
                     });
                 }
-                (
-                    Table::Rows,
-                    ranges,
-                    BaseReader::User(Arc::clone(relation), own.to_vec(), Effects::default()),
-                )
+                let reader = BaseReader::User {
+                    relation: Arc::clone(relation),
+                    is_read: own.to_vec(),
+                    effects: Effects::default(),
+                    definitions: Definitions::new(number, &scope)?,
+                };
+                (Table::Rows, ranges, reader)
             }
         };
         let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
@@ -269,8 +273,7 @@ struct Reader {
 
 enum BaseReader {
     State(StateReader),
-    /// With whether each of its columns is read.
-    User(Arc<Relation>, Vec<bool>, Effects),
+    User { relation: Arc<Relation>, is_read: Vec<bool>, effects: Effects, definitions: Definitions },
 }
 
 impl Reader {
@@ -282,6 +285,7 @@ impl Reader {
         let mismatch = || SqlError::internal("a row version does not match its history table");
         let at = Location { height: block.header.height, position: *position };
         let row = rows_at(block, *position).get(*index).ok_or_else(mismatch)?;
+        let mut written = None;
         let mut values = match &mut self.base {
             BaseReader::State(reader) => {
                 let version = Version::from_record(&row.record, row.hash, at);
@@ -289,26 +293,18 @@ impl Reader {
                     row.record.table_and_key().zip(version).ok_or_else(mismatch)?;
                 reader.row(&key, &version, Some(row), env)?
             }
-            BaseReader::User(relation, is_read, effects) => {
+            BaseReader::User { relation, is_read, effects, definitions } => {
                 let Some(record) =
                     effects.effective(row, at, &relation.record, &self.scope, env)?
                 else {
                     return Ok(None);
                 };
-                let (table, enums) = (relation.table()?, &EnumColumns::default());
-                match &record.values {
-                    Some(values) => read_values(table, enums, values, is_read)?,
-                    None => read_values(
-                        table,
-                        enums,
-                        &deleted_key(row, table, &self.scope, env)?,
-                        is_read,
-                    )?,
-                }
+                let row = written_row((row, record), at, definitions, &self.scope, env)?;
+                written.insert(row).in_columns_of(relation.table()?, is_read)?
             }
         };
         values.extend(read_columns(&self.added, &self.is_read, |column| {
-            (column.get)(&LoggedVersion { block, at, row })
+            (column.get)(&LoggedVersion { block, at, row, written: written.as_ref() })
         })?);
         Ok(Some(values))
     }

@@ -16,6 +16,7 @@
 //! privileges apply: a user who has lost SELECT on a table cannot read its history either.
 
 mod cache;
+mod definitions;
 mod height;
 mod history;
 mod retired;

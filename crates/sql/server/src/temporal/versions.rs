@@ -1,14 +1,15 @@
 //! The columns of history tables, and the versions of user tables' rows that they show.
 
 use super::RetiredScan;
+use super::definitions::{Definitions, WrittenRow};
 use crate::error::{Result, SqlError, SqlResultExt as _, code};
 use crate::providers::Scope;
 use crate::providers::values::{Kind, Value};
 use kanjo_api::history::{LinkedVersion, VersionLink, walk_back};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{Record, Table};
-use kanjo_types::relation::{Definition, RelationRecord};
-use kanjo_types::row::{self, RowOrigin, RowRecord};
+use kanjo_types::relation::RelationRecord;
+use kanjo_types::row::{RowOrigin, RowRecord};
 use kanjo_types::stored::{Block, Location, Row, decode_signed};
 use std::collections::BTreeMap;
 
@@ -17,6 +18,8 @@ pub(super) struct LoggedVersion<'a> {
     pub block: &'a Block,
     pub at: Location,
     pub row: &'a Row,
+    /// Its values, if it is a row of a user table.
+    pub written: Option<&'a WrittenRow>,
 }
 
 /// A column of version metadata, which every history table has.
@@ -70,6 +73,11 @@ pub(super) const META_COLUMNS: &[MetaColumn] = &[
     }),
 ];
 
+/// The further column of the history of a user table.
+pub(super) const AS_WRITTEN: MetaColumn = meta_column("as_written", Kind::Jsonb, false, |logged| {
+    Ok(Value::option(logged.written, |it| Value::Jsonb(it.as_written())))
+});
+
 fn is_deleted(record: &Record) -> bool {
     matches!(record, Record::Row(row) if row.values.is_none())
 }
@@ -79,26 +87,30 @@ fn row_record(record: &Record) -> Option<&RowRecord> {
     Some(record)
 }
 
-/// Returns the key of a row that a version deletes, from the previous version. The other values are
-/// NULL.
-pub(super) fn deleted_key(
-    row: &Row,
-    table: &Definition,
+/// Returns the values of a version that was written at `at`. Those of a deletion are the key of
+/// the version before it.
+pub(super) fn written_row(
+    (row, record): (&Row, &RowRecord),
+    at: Location,
+    definitions: &mut Definitions,
     scope: &Scope,
     env: &dyn Environment,
-) -> Result<Vec<row::Value>> {
+) -> Result<WrittenRow> {
+    if let Some(values) = record.values.clone() {
+        let definition = definitions.of(at, &record.origin, scope, env)?;
+        return Ok(WrittenRow { definition, values, is_deletion: false });
+    }
     let previous = VersionLink::before(row).map(|link| scope.storage.past.version(link, env));
     let previous = previous.transpose()?;
-    let values = previous.as_ref().and_then(|it| row_record(&it.view.record)?.values.as_ref());
-    let values = values.ok_or_else(|| {
+    let previous = previous.as_ref().and_then(|it| row_record(&it.view.record));
+    let Some((values, origin)) = previous.and_then(|it| Some((it.values.clone()?, &it.origin)))
+    else {
         let height = row.previous_at.height;
         let message = format!("block {height} is missing the version that precedes a deletion");
-        SqlError::new(code::IO, message)
-    })?;
-    let value = |at| {
-        if table.key.contains(&at) { table.value(values, at).clone() } else { row::Value::Null }
+        return Err(SqlError::new(code::IO, message));
     };
-    Ok((0..).take(table.columns.len()).map(value).collect())
+    let definition = definitions.of(row.previous_at, origin, scope, env)?;
+    Ok(WrittenRow { definition, values, is_deletion: true })
 }
 
 /// Decides which versions of a user table's rows ever took effect.

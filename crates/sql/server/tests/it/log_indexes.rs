@@ -36,7 +36,7 @@ impl ObservedLog {
         self.blocks_read.fetch_add(blocks.len() as u64, Relaxed);
         match blocks.iter().all(|it| it.header.height >= self.held_from.load(Relaxed)) {
             true => Ok(blocks),
-            false => Err(LogError::Read("the block was pruned".to_owned())),
+            false => Err(LogError::Pruned("the block was pruned".to_owned())),
         }
     }
 }

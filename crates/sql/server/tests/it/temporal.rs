@@ -191,6 +191,46 @@ async fn as_of_uses_historical_definitions_and_current_privileges() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_change_of_a_table_changes_what_its_history_says_was_written() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let written = r#"{"at": "2026-01-31 12:00:00", "id": "1", "amount": "9000.50"}"#;
+    for (change, columns, first) in [
+        ("ADD approved text DEFAULT 'the auditor'", "amount, approved", "(9000.50,)"),
+        ("DROP amount, ADD amount numeric DEFAULT 1", "id, amount", "(1,)"),
+        ("ALTER amount TYPE bigint USING amount * 100", "id, amount", "(1,)"),
+        ("ALTER amount TYPE text USING 'none'", "id, amount", "(1,9000.50)"),
+        ("ALTER at TYPE timestamptz USING at AT TIME ZONE 'Asia/Tokyo'", "id, at", "(1,)"),
+        ("RENAME amount TO tax", "id, tax", "(1,9000.50)"),
+    ] {
+        let table = "CREATE TABLE t (id int PRIMARY KEY, amount numeric, at timestamp);
+            INSERT INTO t VALUES (1, 9000.50, '2026-01-31 12:00'), (2, 1, NULL)";
+        run(&alice, table).await;
+        run(&alice, "DELETE FROM t WHERE id = 2").await;
+        run(&alice, &format!("ALTER TABLE t {change}")).await;
+        // By its key, and by a scan of the log.
+        for condition in ["id = 1", "id + 0 = 1"] {
+            let from = format!("FROM kanjo_history.t WHERE {condition} AND version = 1");
+            let sql = format!("SELECT ROW({columns})::text, as_written {from}");
+            assert_eq!(lines(&alice, &sql).await, [format!("{first}|{written}")], "{change}");
+        }
+        let deletion = "SELECT as_written FROM kanjo_history.t WHERE deleted";
+        assert_eq!(one(&alice, deletion).await, r#"{"id": "2"}"#);
+        run(&alice, "DROP TABLE t").await;
+    }
+
+    // The rows of a large migration are staged before their definition takes effect.
+    run(&alice, "CREATE TABLE t (id int PRIMARY KEY, n int)").await;
+    run(&alice, "INSERT INTO t SELECT n, n FROM generate_series(1, 8200) n").await;
+    run(&alice, "ALTER TABLE t ALTER n TYPE text USING 'n' || n; ALTER TABLE t RENAME n TO m")
+        .await;
+    run(&alice, "ALTER TABLE t RENAME m TO o").await;
+    let versions = "SELECT o, as_written FROM kanjo_history.t WHERE id = 7 ORDER BY version";
+    let expected = [r#"7|{"n": "7", "id": "7"}"#, r#"n7|{"m": "n7", "id": "7"}"#];
+    assert_eq!(lines(&alice, versions).await, expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn history_can_restore_rows_but_cannot_be_modified() {
     let node = Node::start();
     let alice = node.connect("alice").await;
