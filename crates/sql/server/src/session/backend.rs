@@ -338,9 +338,6 @@ impl Backend {
             self.session.check_takes_locks()?;
             self.session.rely_on_locks();
         }
-        if planned.is_write || planned.locks_rows {
-            self.session.require_fresh_snapshot()?;
-        }
         planned.relations().iter().try_for_each(|it| self.session.await_readable(*it))?;
         self.session.transaction.lock().has_queried = true;
         let execution = Execution::start(Arc::clone(&planned.plan), parameters.to_vec(), context)?;

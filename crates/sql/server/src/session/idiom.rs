@@ -143,7 +143,6 @@ impl Backend {
             let message = format!("{command} cannot be executed from a function");
             return Err(SqlError::new("25001", message));
         }
-        self.session.require_fresh_snapshot()?;
         ddl::execute(statement, &StatementContext::new(&self.session))
     }
 

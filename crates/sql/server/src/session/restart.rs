@@ -2,11 +2,12 @@
 //! since, the statement is undone and runs again in a newer snapshot.
 //!
 //! ```text
-//!  refresh if due ─▶ attempt ─▶ are its locks current? ─▶ result
-//!                       ▲                │ no
-//!                       └── refresh ◀── undo
+//!  refresh ─▶ attempt ─▶ are its locks current? ─▶ result
+//!                ▲                │ no
+//!                └── refresh ◀── undo
 //! ```
 //! # Invariants
+//! - In read committed, a statement sees all that this server had committed when it began.
 //! - The client sees nothing of an abandoned attempt, and its reads are not conditions.
 //! - Its locks are kept until the statement ends, so the next attempt does not lose the same race.
 //! - A statement that locks has computed all its rows when its attempt ends.
@@ -20,8 +21,6 @@ use kanjo_types::outcome::ResultCode;
 /// What is known about the running attempt.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Attempt {
-    /// Whether the snapshot was taken or refreshed for this statement, or must stay as it is.
-    is_fresh: bool,
     /// Whether another transaction may have committed while it waited for a lock.
     has_waited: bool,
     is_abandoned: bool,
@@ -44,22 +43,9 @@ impl Session {
         Err(serialization_failure(ResultCode::RowChanged))
     }
 
-    /// Restarts a statement that is about to write or lock, if its snapshot may be out of date.
-    pub(super) fn require_fresh_snapshot(&self) -> Result<()> {
-        let (attempt, relies_on_locks) = {
-            let transaction = self.transaction.lock();
-            (transaction.attempt, transaction.isolation.relies_on_locks)
-        };
-        let is_due =
-            attempt.is_some_and(|it| !it.is_fresh) && (relies_on_locks || self.is_behind());
-        if is_due { self.abandon_attempt() } else { Ok(()) }
-    }
-
-    /// Refreshes the snapshot for an attempt, given the step at which the statement began. Before
-    /// the first, a transaction that relies on locks asks the node, as PostgreSQL would show it
-    /// every commit.
-    fn refresh_for_attempt(&self, step: u64, is_first: bool) -> Result<()> {
-        let asks_node = is_first && self.transaction.lock().isolation.relies_on_locks;
+    /// Refreshes the snapshot for an attempt, given the step at which the statement began. Unless
+    /// it `asks_node`, it may lack the latest commits of other clients of the ledger.
+    fn refresh_for_attempt(&self, step: u64, asks_node: bool) -> Result<()> {
         if !asks_node && !self.is_behind() {
             return Ok(());
         }
@@ -74,19 +60,14 @@ fn is_lock_failure(error: &SqlError) -> bool {
 
 impl Backend {
     /// Handles a violated constraint in a transaction whose earlier reads are stale, which may be
-    /// the cause. A client that has set a savepoint expects to lose a race for a key, and relies on
-    /// it. One whose earlier changes could not commit anyway is told to retry.
+    /// the cause. Its earlier changes could not commit anyway, so it is told to retry. A client
+    /// that has set a savepoint expects to lose a race for a key, and gets the violation.
     fn explain_violation(&self, error: SqlError, has_writes: bool) -> SqlError {
-        let mut transaction = self.session.transaction.lock();
-        if !error.code.starts_with("23") || !transaction.is_doomed() {
-            return error;
-        } else if self.savepoints.is_empty() && has_writes {
-            return serialization_failure(ResultCode::RowChanged);
+        let is_race = error.code.starts_with("23") && self.session.transaction.lock().is_doomed();
+        match is_race && has_writes && self.savepoints.is_empty() {
+            true => serialization_failure(ResultCode::RowChanged),
+            false => error,
         }
-        if error.code == "23505" {
-            transaction.isolation.waive_checks();
-        }
-        error
     }
 
     /// Runs a statement that uses tables, as often as it takes.
@@ -97,23 +78,23 @@ impl Backend {
         }
         let first = session.locks.lock().next_step();
         let has_writes = session.has_writes();
-        let (has_snapshot, is_fixed, relies_on_locks) = {
+        let (has_snapshot, is_fixed, asks_node) = {
             let Transaction { isolation, snapshot, has_queried, .. } =
                 &mut *session.transaction.lock();
             isolation.follow(&session.settings());
             // A serializable transaction keeps the snapshot of its first query while it can.
             let is_fixed = isolation.is_serializable && snapshot.is_some() && *has_queried;
-            (snapshot.is_some(), is_fixed, isolation.relies_on_locks)
+            // A request to the node is saved if the statement's preparation has just made one, and
+            // between the writes of a transaction, whose commit checks them anyway.
+            (snapshot.is_some(), is_fixed, isolation.relies_on_locks || *has_queried && !has_writes)
         };
-        let mut is_fresh = !has_snapshot || is_fixed;
-        if !is_fresh && (relies_on_locks || has_writes) {
-            session.refresh_for_attempt(first, true)?;
-            is_fresh = true;
+        if has_snapshot && !is_fixed {
+            session.refresh_for_attempt(first, asks_node)?;
         }
         loop {
             let (state, notices) = (self.save(), session.notices.lock().len());
             let reads = session.save_reads();
-            session.transaction.lock().attempt = Some(Attempt { is_fresh, ..Attempt::default() });
+            session.transaction.lock().attempt = Some(Attempt::default());
             let result = run(self);
             let attempt = session.transaction.lock().attempt.take().unwrap_or_default();
             let may_restart = !result.as_ref().is_err_and(is_lock_failure);
@@ -129,9 +110,8 @@ impl Backend {
             session.notices.lock().truncate(notices);
             session.interrupt.check_now()?;
             if conflicts || !is_fixed {
-                session.refresh_for_attempt(first, !is_fresh)?;
+                session.refresh_for_attempt(first, false)?;
             }
-            is_fresh = true;
             session.locks.lock().next_step();
         }
     }

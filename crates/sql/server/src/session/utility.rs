@@ -67,7 +67,6 @@ impl Backend {
                 if let Some(command) = statement.standalone_command() {
                     self.refuse_in_block(command)?;
                 }
-                self.session.require_fresh_snapshot()?;
                 return ddl::execute(statement, &StatementContext::new(&self.session))
                     .map(Outcome::Done);
             }
@@ -258,7 +257,6 @@ impl Backend {
             Subject::Table(table, columns) if !copy.is_to_client => {
                 // The table is locked now, because the statement cannot restart once it has data.
                 let context = StatementContext::new(&self.session);
-                self.session.require_fresh_snapshot()?;
                 BulkInsert::new(table, columns, &context)?;
                 return Ok(Outcome::CopyIn(Rc::clone(copy)));
             }

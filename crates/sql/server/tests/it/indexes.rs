@@ -200,7 +200,7 @@ async fn check_conflicts(first: &Client, second: &Client) {
             true,
         ),
     ] {
-        run(first, &format!("BEGIN; {read}; UPDATE lines SET qty = qty + 1 WHERE id = 1")).await;
+        run(first, &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {read}; UPDATE lines SET qty = qty + 1 WHERE id = 1")).await;
         assert_eq!(count(second, change).await, 1);
         match conflicts {
             true => assert_eq!(code(first, "COMMIT").await, "40001", "{read}; {change}"),

@@ -106,7 +106,11 @@ async fn a_large_transaction_conflicts_like_any_other_and_needs_the_right_to_loc
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     run(&alice, "CREATE TABLE t (id int PRIMARY KEY, pad text); GRANT INSERT ON t TO bob").await;
     assert_eq!(code(&bob, &bulk("t")).await, "42501");
-    run(&alice, &format!("BEGIN; SELECT count(*) FROM t; {}", bulk("t"))).await;
+    run(
+        &alice,
+        &format!("BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT count(*) FROM t; {}", bulk("t")),
+    )
+    .await;
     run(&bob, "INSERT INTO t VALUES (100)").await;
     assert_eq!(code(&alice, "COMMIT").await, "40001");
     assert_eq!(one(&alice, "SELECT count(*) FROM t").await, "1");

@@ -33,7 +33,7 @@ async fn concurrent_transactions_are_serializable() {
 /// the first commits.
 async fn both_commit([node, remote]: [&Node; 2], first: &str, second: &str) -> bool {
     let (client, other) = (node.connect("alice").await, remote.connect("alice").await);
-    client.batch_execute(&format!("BEGIN; {first}")).await.unwrap();
+    client.batch_execute(&format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {first}")).await.unwrap();
     other.batch_execute(second).await.unwrap();
     let committed = client.batch_execute("COMMIT").await;
     committed
@@ -87,7 +87,7 @@ async fn a_search_through_a_view_of_a_hidden_table_is_serializable() {
     bob.batch_execute("CREATE TABLE log (n bigint)").await.unwrap();
     let log = "INSERT INTO log SELECT count(*) FROM v WHERE ref = 'a'";
     assert_eq!(count(&bob, log).await, 1);
-    bob.batch_execute(&format!("BEGIN; {log}")).await.unwrap();
+    bob.batch_execute(&format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {log}")).await.unwrap();
     count(&alice, "INSERT INTO t VALUES (1, 'a')").await;
     assert_eq!(code(&bob, "COMMIT").await, "40001");
     assert_eq!(one(&bob, "SELECT count(*) FROM log").await, "1");

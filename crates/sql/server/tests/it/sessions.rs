@@ -323,7 +323,7 @@ async fn a_cached_plan_follows_definitions_and_keeps_its_result_type() {
     // The definitions behind a reused plan are part of what the transaction has read.
     run(&alice, "CREATE VIEW v AS SELECT 1 AS n").await;
     let copy = alice.prepare("INSERT INTO u SELECT n FROM v").await.unwrap();
-    run(&alice, "BEGIN").await;
+    run(&alice, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
     alice.execute(&copy, &[]).await.unwrap();
     run(&other, "CREATE OR REPLACE VIEW v AS SELECT 2 AS n").await;
     assert_eq!(code(&alice, "COMMIT").await, "40001");

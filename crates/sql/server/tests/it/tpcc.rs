@@ -131,7 +131,7 @@ impl Terminal {
     async fn order(&self, input: &TransactionInput) -> Result<(), Error> {
         let TransactionInput { w, d, c, items, .. } = input;
         let (client, district_filter) = (&self.client, format!("w = {w} AND d = {d}"));
-        client.batch_execute("BEGIN").await?;
+        client.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;
         let next = format!("SELECT next_order FROM district WHERE {district_filter}");
         let o = values(client, &next).await?[0];
         let counted =
@@ -163,7 +163,7 @@ impl Terminal {
     async fn pay(&self, input: &TransactionInput) -> Result<(), Error> {
         let TransactionInput { w, d, c, id, amount, .. } = input;
         let paid = format!(
-            "BEGIN;
+            "BEGIN ISOLATION LEVEL SERIALIZABLE;
              UPDATE warehouse SET received = received + {amount} WHERE w = {w};
              UPDATE district SET received = received + {amount} WHERE w = {w} AND d = {d};
              UPDATE customer SET balance = balance - {amount}, payments = payments + 1
@@ -184,7 +184,7 @@ impl Terminal {
     async fn deliver(&self, input: &TransactionInput) -> Result<(), Error> {
         let client = &self.client;
         let district_filter = format!("w = {} AND d = {}", input.w, input.d);
-        client.batch_execute("BEGIN").await?;
+        client.batch_execute("BEGIN ISOLATION LEVEL SERIALIZABLE").await?;
         let oldest = format!("SELECT o FROM new_order WHERE {district_filter} ORDER BY o LIMIT 1");
         if let Some(o) = values(client, &oldest).await?.first() {
             let order = format!("{district_filter} AND o = {o}");

@@ -139,8 +139,8 @@ async fn snapshots_are_consistent_during_payments() {
         assert_eq!(row[0].as_deref(), Some(total.as_str()));
         assert_eq!(row[2].as_deref(), Some(total.as_str()));
     }
-    // All statements of a transaction see the same snapshot.
-    client.batch_execute("BEGIN").await.unwrap();
+    // Above read committed, all statements of a transaction see the same snapshot.
+    client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
     let all = "SELECT wallet, balance, version FROM wallet_states ORDER BY wallet";
     let first = texts(&client, all).await;
     let height = server.view.height();

@@ -235,7 +235,7 @@ async fn savepoints_and_rollbacks_discard_writes() {
 
 /// Of two transactions that each write what the other has read, the later commit must fail.
 #[tokio::test(flavor = "multi_thread")]
-async fn transactions_that_read_what_another_changes_fail_with_40001() {
+async fn serializable_transactions_that_read_what_another_changes_fail_with_40001() {
     let node = Node::start();
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE duty (doctor text PRIMARY KEY, on_call boolean NOT NULL)").await;
@@ -244,7 +244,7 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
     let (first, second) = (node.connect("alice").await, node.connect("bob").await);
     // Write skew: each doctor sees the other on call and goes off call.
     for (client, doctor) in [(&first, "a"), (&second, "b")] {
-        run(client, "BEGIN").await;
+        run(client, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
         assert_eq!(one(client, "SELECT count(*) FROM duty WHERE on_call").await, "2");
         run(client, &format!("UPDATE duty SET on_call = false WHERE doctor = '{doctor}'")).await;
     }
@@ -259,20 +259,20 @@ async fn transactions_that_read_what_another_changes_fail_with_40001() {
     .await;
     run(&alice, "GRANT ALL ON sums TO PUBLIC").await;
     for client in [&first, &second] {
-        run(client, "BEGIN").await;
+        run(client, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
         assert_eq!(one(client, "SELECT v FROM sums WHERE id = 1").await, "10");
     }
     run(&second, "UPDATE sums SET v = 11 WHERE id = 1; COMMIT").await;
-    run(&first, "UPDATE sums SET v = 11 WHERE id = 1").await;
-    assert_eq!(code(&first, "COMMIT").await, "40001");
+    assert_eq!(code(&first, "UPDATE sums SET v = 11 WHERE id = 1").await, "40001");
+    run(&first, "ROLLBACK").await;
     // Phantom: an aggregate over a range, and a concurrent insert into it.
-    run(&first, "BEGIN").await;
+    run(&first, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
     assert_eq!(one(&first, "SELECT count(*) FROM sums WHERE v > 0").await, "1");
     run(&second, "INSERT INTO sums VALUES (2, 1)").await;
     run(&first, "INSERT INTO sums VALUES (3, 1)").await;
     assert_eq!(code(&first, "COMMIT").await, "40001");
     // A concurrent write to a different row is not a conflict.
-    run(&first, "BEGIN").await;
+    run(&first, "BEGIN ISOLATION LEVEL SERIALIZABLE").await;
     assert_eq!(one(&first, "SELECT v FROM sums WHERE id = 1").await, "11");
     run(&second, "UPDATE sums SET v = 5 WHERE id = 2").await;
     run(&first, "INSERT INTO sums VALUES (4, 1); COMMIT").await;

@@ -164,7 +164,6 @@ impl Backend {
             if mode.excludes_writers() {
                 session.rely_on_locks();
             }
-            session.require_fresh_snapshot()?;
         }
         for name in names {
             let table = match context.names().relation(name, None, &*context)? {

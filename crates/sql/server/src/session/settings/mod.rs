@@ -45,7 +45,6 @@ pub(crate) struct Settings {
     is_read_only_by_default: bool,
     pub isolation: &'static str,
     default_isolation: &'static str,
-    pub checks_reads: bool,
     pub statement_timeout: Option<Duration>,
     pub lock_timeout: Option<Duration>,
     pub idle_transaction_timeout: Option<Duration>,
@@ -99,7 +98,6 @@ impl Settings {
             is_read_only_by_default: false,
             isolation: READ_COMMITTED,
             default_isolation: READ_COMMITTED,
-            checks_reads: true,
             statement_timeout: None,
             lock_timeout: None,
             idle_transaction_timeout: None,
@@ -160,7 +158,6 @@ impl Settings {
             "transaction_read_only" => self.is_read_only = value == "on",
             "default_transaction_isolation" => self.default_isolation = level,
             "transaction_isolation" => self.isolation = level,
-            "kanjo.check_reads" => self.checks_reads = value == "on",
             "extra_float_digits" => {
                 let digits = text.trim().parse().ok().filter(|digits| (-15..=3).contains(digits));
                 self.extra_float_digits = digits.ok_or_else(|| parameter.invalid(text))?;

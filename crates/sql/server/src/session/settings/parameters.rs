@@ -109,7 +109,6 @@ pub(super) const PARAMETERS: &[Parameter] = parameters! {
     "is_superuser" = "off", Kind::Fixed, "No role is a superuser.";
     "jit" = "off", Kind::Bool, ADVICE;
     "kanjo.as_of" = "", Kind::Text, "The height of the block that queries read, if not the newest.";
-    "kanjo.check_reads" = "on", Kind::Bool, "Whether a read committed transaction without locks fails if its reads change.";
     "kanjo.include_retired" = "on", Kind::Bool, "Whether queries also read the finished rows that have left the state.";
     "kanjo.last_transaction" = "", Kind::Fixed, "The id of the session's last ledger transaction.";
     "lc_collate" = "C.utf8", Kind::Fixed, BYTEWISE;

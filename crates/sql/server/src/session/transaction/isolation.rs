@@ -5,12 +5,12 @@
 //! | | Ledger's tables, locked rows | Queries | Searches for rows to lock |
 //! |---|---|---|---|
 //! | Serializable, or it pays | yes | yes | yes |
-//! | Read committed | yes | yes | no |
+//! | Read committed | yes | no | no |
 //! | The same, relying on locks | yes | against other servers | no |
-//! | The same, with the checks waived | yes | no | no |
 //!
 //! Locks exclude only the sessions of this server. So what a lock holder has queried may be changed
-//! by those, as in PostgreSQL, but by nobody else: that check is the *backstop* of its locks.
+//! by those, as in PostgreSQL, but by nobody else: that check is the *backstop* of its locks. A
+//! transaction that changes a definition relies on the locks that it takes for that.
 //!
 //! Whether a transaction pays is known only at its end, so all reads are recorded.
 //!
@@ -78,10 +78,8 @@ struct Staleness {
 #[derive(Default)]
 pub(crate) struct Isolation {
     pub is_serializable: bool,
-    /// Whether the client controls concurrency itself, as it would in PostgreSQL's read committed.
+    /// Whether the client has asked for a lock.
     pub relies_on_locks: bool,
-    /// Whether it also does without the backstop.
-    waives_checks: bool,
     stale: Staleness,
     /// The oldest snapshot from which an open cursor may still add reads, if not the current one.
     cursor_snapshot: Option<Arc<Snapshot>>,
@@ -93,14 +91,6 @@ impl Isolation {
     /// Takes the level from the settings. A rollback to a savepoint cannot lower it.
     pub(in crate::session) fn follow(&mut self, settings: &Settings) {
         self.is_serializable |= settings.is_serializable();
-        if !settings.checks_reads {
-            self.waive_checks();
-        }
-    }
-
-    /// Lets anyone change what the transaction has queried.
-    pub(in crate::session) fn waive_checks(&mut self) {
-        (self.relies_on_locks, self.waives_checks) = (true, true);
     }
 
     /// Makes the commit fail.
@@ -110,19 +100,21 @@ impl Isolation {
 }
 
 impl Transaction {
-    fn checks_searches(&self) -> bool {
+    /// Returns whether all its reads are conditions.
+    fn is_serializable(&self) -> bool {
         self.isolation.is_serializable || self.writes.payments() > 0
     }
 
-    fn checks_queries(&self) -> bool {
-        self.checks_searches() || !self.isolation.relies_on_locks
+    fn has_backstop(&self) -> bool {
+        let relies_on_locks = self.isolation.relies_on_locks || !self.writes.relations.is_empty();
+        relies_on_locks && !self.is_serializable()
     }
 
     /// Returns the queries that are conditions only as the backstop of locks. A staged commit has
     /// none, because this server's writers cannot wait that long. It is checked before it starts.
     pub(super) fn backstop(&self) -> Option<ReadSet> {
-        let is_waived = self.isolation.waives_checks || commit::is_large(&self.writes);
-        (!self.checks_queries() && !is_waived).then(|| self.table_reads.lock().queries.clone())
+        (self.has_backstop() && !commit::is_large(&self.writes))
+            .then(|| self.table_reads.lock().queries.clone())
     }
 
     /// Returns whether a read that would be a condition of the commit is stale.
@@ -130,10 +122,10 @@ impl Transaction {
         let Staleness { required, queries, searches } = self.isolation.stale;
         let fails_queries = match queries {
             ChangedBy::Nobody => false,
-            ChangedBy::ThisServer => self.checks_queries(),
-            ChangedBy::Others => self.checks_queries() || !self.isolation.waives_checks,
+            ChangedBy::ThisServer => self.is_serializable(),
+            ChangedBy::Others => self.is_serializable() || self.has_backstop(),
         };
-        required || fails_queries || searches && self.checks_searches()
+        required || fails_queries || searches && self.is_serializable()
     }
 
     /// Returns the reads that would be stale in a newer snapshot. `oldest` is that of the cursors.
@@ -258,10 +250,8 @@ impl Session {
             conditions.add_relations(&backstop);
         }
         let tables = transaction.table_reads.lock();
-        if transaction.checks_queries() {
+        if transaction.is_serializable() {
             conditions.add_relations(&tables.queries);
-        }
-        if transaction.checks_searches() {
             conditions.add_relations(&tables.searches);
         }
         for lock in self.locks.lock().all().filter(|lock| lock.mode.excludes_writers()) {

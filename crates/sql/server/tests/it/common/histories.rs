@@ -124,14 +124,16 @@ pub struct History {
     pub unknown: Vec<TransactionLog>,
 }
 
+/// Runs a transaction, and returns whether it has committed.
 async fn random_transaction(
     client: &Client,
     number: usize,
     money: Option<&Money>,
     txn: &mut TransactionLog,
     rng: &mut ChaCha8Rng,
-) -> Result<(), Error> {
-    let level = if rng.next_u32().is_multiple_of(2) { "SERIALIZABLE" } else { "READ COMMITTED" };
+) -> Result<bool, Error> {
+    let must_pay = money.is_some() && rng.next_u32().is_multiple_of(2);
+    let level = if must_pay { "READ COMMITTED" } else { "SERIALIZABLE" };
     client.batch_execute(&format!("BEGIN ISOLATION LEVEL {level}")).await?;
     for _ in 0..=rng.next_u32() % if money.is_some() { 5 } else { 3 } {
         if let Some(money) = money.filter(|_| !rng.next_u32().is_multiple_of(4)) {
@@ -159,7 +161,9 @@ async fn random_transaction(
         client.execute("INSERT INTO list VALUES ($1)", &[&txn.id]).await?;
         txn.appended = true;
     }
-    client.batch_execute("COMMIT").await
+    // In read committed, only a transaction that pays is serializable.
+    let commits = !must_pay || !txn.paid.is_empty();
+    client.batch_execute(if commits { "COMMIT" } else { "ROLLBACK" }).await.map(|()| commits)
 }
 
 /// Returns whether the connection was lost or the server reported an unknown outcome.
@@ -192,7 +196,7 @@ pub async fn run_with(clients: Vec<Client>, each: u64, money: Option<&Arc<Money>
                 )
                 .await
                 {
-                    Ok(()) => all.push(txn),
+                    Ok(has_committed) => all.extend(has_committed.then_some(txn)),
                     Err(error) if is_outcome_unknown(&error) => {
                         unknown = Some(txn);
                         break;

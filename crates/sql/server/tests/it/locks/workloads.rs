@@ -81,7 +81,11 @@ async fn simultaneous_conflicting_commits_are_not_submitted() {
     let alice = node.connect("alice").await;
     run(&alice, "CREATE TABLE t (n bigint)").await;
     let count = "INSERT INTO t SELECT count(*) FROM t";
-    together(&node, async |client, _| run(client, count).await).await;
+    together(&node, async |client, _| {
+        run(client, "SET default_transaction_isolation = serializable").await;
+        run(client, count).await;
+    })
+    .await;
     assert_eq!(one(&alice, "SELECT count(DISTINCT n) FROM t").await, "30");
     check_no_failure_is_recorded(&alice).await;
 }

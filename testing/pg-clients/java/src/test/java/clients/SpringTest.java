@@ -40,6 +40,7 @@ import org.springframework.jdbc.core.namedparam.NamedParameterJdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.annotation.EnableTransactionManagement;
+import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Transactional;
 
 /** An application with Spring Data JDBC, written as for PostgreSQL. */
@@ -84,7 +85,7 @@ class SpringTest {
             }
         }
 
-        @Transactional
+        @Transactional(isolation = Isolation.SERIALIZABLE)
         public void count(String name) {
             var so = jdbc.queryForObject("SELECT value FROM counters WHERE name = ?", Integer.class, name);
             jdbc.update("UPDATE counters SET value = ? WHERE name = ?", so + 1, name);
