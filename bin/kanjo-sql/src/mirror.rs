@@ -209,6 +209,11 @@ impl<F: Fn() -> Progress + Clone + Send + Sync + 'static> Monitored for Monitor<
             ("failing", "1 if the latest attempt failed", Some(failure.is_some().into())),
             ("height", "The block that the tables reflect", of(|it| it.height)),
             (
+                "withheld_tables",
+                "User tables that readers cannot read at present",
+                of(|it| Some(it.withheld_tables)),
+            ),
+            (
                 "ledger_height",
                 "The ledger's height when last asked",
                 of(|it| Some(it.ledger_height)),

@@ -11,7 +11,7 @@ use std::process::{Command, Output, Stdio};
 /// Needs gigabytes.
 const MEMORY_BOMB: &str =
     "SELECT array_agg(repeat('a', 1000000) || g) FROM generate_series(1, 8192) t(g)";
-const ALICE_HAS: &str = "SELECT min(amount) FROM balances WHERE symbol = 'VSM'";
+const ALICE_HAS: &str = "SELECT min(amount)::bigint FROM balances WHERE symbol = 'VSM'";
 
 /// A stopped development ledger on which alice has a wallet with 1 VSM.
 struct Ledger {

@@ -18,8 +18,9 @@ use kanjo_types::record::RowKey;
 use std::collections::BTreeSet;
 use std::str::FromStr;
 
-/// The state tables that are mirrored. None of them retires rows.
-const STATE_TABLES: [&str; 11] = [
+/// The state tables that are mirrored. The mirror keeps the holds and claims that the ledger
+/// retires.
+const STATE_TABLES: [&str; 15] = [
     "users",
     "wallets",
     "tokens",
@@ -31,7 +32,29 @@ const STATE_TABLES: [&str; 11] = [
     "token_books",
     "chart_categories",
     "classifications",
+    "closed_periods",
+    "freezes",
+    "pending_payments",
+    "claims",
 ];
+
+/// A view of the mirror.
+pub(super) struct View {
+    pub name: &'static str,
+    pub query: &'static str,
+}
+
+/// This is a view, so that a payment changes one row for each wallet.
+pub(super) const BALANCES: View =
+    View { name: "kanjo.balances", query: include_str!("balances.sql") };
+pub(super) const STATUS: View =
+    View { name: "kanjo_mirror.status", query: include_str!("status.sql") };
+
+impl View {
+    pub(super) fn create(&self, database: &Database) -> Result<()> {
+        database.run(&format!("CREATE VIEW {} AS {}", self.name, self.query))
+    }
+}
 
 /// The text columns that people write, which have the database's collation. The others hold ids
 /// and codes, whose indexes are several times faster with the collation `C`.
@@ -93,6 +116,7 @@ impl Partitioning {
                     // Unlike `PARTITION OF`, this does not wait for the table's readers.
                     database.run(&format!(
                         "CREATE TABLE {name} (LIKE kanjo.{table});
+                         ALTER TABLE {name} REPLICA IDENTITY FULL;
                          ALTER TABLE kanjo.{table} ATTACH PARTITION {name}
                             FOR VALUES FROM ('{first}') TO ('{next}')"
                     ))?;
@@ -106,9 +130,14 @@ impl Partitioning {
 /// A column's name, kind and nullability.
 pub(super) type Column = (&'static str, Kind, bool);
 
+/// Returns the name of a column's type in PostgreSQL.
+pub(super) fn type_name(kind: Kind) -> String {
+    kind.column("", true).ty.format(Modifier::None)
+}
+
 fn definitions(columns: impl IntoIterator<Item = Column>) -> String {
     let define = |(name, kind, is_nullable): Column| {
-        let ty = kind.column(name, is_nullable).ty.format(Modifier::None);
+        let ty = type_name(kind);
         let is_code = kind == Kind::Text && !FREE_TEXT.contains(&name);
         let collation = if is_code { " COLLATE \"C\"" } else { "" };
         format!("{} {ty}{collation}{}", quote(name), if is_nullable { "" } else { " NOT NULL" })
@@ -141,10 +170,14 @@ pub(super) fn create(database: &Database) -> Result<()> {
     }
     for table in LogTable::ALL {
         let (name, columns) = (table.name(), definitions(table.columns()));
-        database
-            .run(&format!("CREATE TABLE kanjo.{name} ({columns}) PARTITION BY RANGE (time)"))?;
+        // Under a publication, a table without a key refuses updates unless it has an identity.
+        database.run(&format!(
+            "CREATE TABLE kanjo.{name} ({columns}) PARTITION BY RANGE (time);
+             ALTER TABLE kanjo.{name} REPLICA IDENTITY FULL"
+        ))?;
     }
-    database.run(include_str!("builtin.sql"))
+    database.run(include_str!("builtin.sql"))?;
+    BALANCES.create(database)
 }
 
 pub(super) fn role_exists(database: &Database, role: &str) -> Result<bool> {
@@ -216,4 +249,21 @@ pub(super) fn replace(
     let name = format!("kanjo.{}", table.name);
     records::delete(database, &name, "true", replaced.map(|(key, _)| key))?;
     insert(database, table, versions)
+}
+
+/// Inserts those rows of a state table that it lacks. They are the last versions in older blocks,
+/// so they are those of items that the ledger had retired before the snapshot.
+pub(super) fn add_retired(
+    database: &Database,
+    table: &RowTable,
+    mut versions: Versions<'_>,
+) -> Result<()> {
+    let query = format!(
+        "SELECT kanjo_key, height, position FROM kanjo.{} WHERE kanjo_key = ANY($1)",
+        table.name
+    );
+    for row in database.query(&query, &[&records::key_bytes(versions.keys())])? {
+        versions.remove(&records::place_of(&row)?.0);
+    }
+    insert(database, table, &versions)
 }

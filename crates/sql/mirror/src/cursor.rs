@@ -5,7 +5,7 @@
 //! - Each transaction also increments the cursor's revision from the value that its writer knows,
 //!   so even two writers that both believe that they hold the lock cannot both commit.
 
-use super::builtin::Partitioning;
+use super::builtin::{self, Partitioning};
 use super::database::{Database, DatabaseAddress, bigint, optional, unsigned};
 use super::error::{MirrorError, Result};
 use kanjo_api::timeline::Timelines;
@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 use tokio_postgres::Row;
 
 /// The version of the mirror's tables. Increase it when their columns or records change.
-const FORMAT: i32 = 1;
+const FORMAT: i32 = 2;
 
 /// Takes the lock that `cursor.sql` looks for.
 const LOCK: &str = "SELECT pg_try_advisory_lock(1801547370, 1)";
@@ -131,6 +131,7 @@ impl Cursor {
     ) -> Result<Self> {
         database.transaction(|| {
             database.run(include_str!("cursor.sql"))?;
+            builtin::STATUS.create(database)?;
             let insert = "INSERT INTO kanjo_mirror.cursor (format, chain, timeline, partitioning,
                     height, snapshot_height, ledger_height, header_hash, history_hash, snapshot_page)
                 VALUES ($1, $2, $3, $4, $5, $5, $5, $6, $6, 0)";
@@ -225,8 +226,10 @@ pub struct Status {
     pub lag_ms: Option<u64>,
     /// Whether a mirror is connected as the writer.
     pub is_running: bool,
-    /// The reason why it makes no progress.
+    /// The reason why it makes no progress, or why a user table does not.
     pub problem: Option<String>,
+    /// The number of user tables that readers cannot read at present, because they could mislead.
+    pub withheld_tables: u64,
     /// The number of user tables that PostgreSQL cannot hold.
     pub rejected_tables: u64,
     /// The number of their rows that PostgreSQL cannot hold.
@@ -259,6 +262,7 @@ impl Status {
             lag_ms: optional(row, "lag_ms")?,
             is_running: row.try_get("is_running")?,
             problem: row.try_get("problem")?,
+            withheld_tables: unsigned(row, "withheld_tables")?,
             rejected_tables: unsigned(row, "rejected_tables")?,
             rejected_rows: unsigned(row, "rejected_rows")?,
         })

@@ -226,8 +226,13 @@ impl Database {
         self.run("SAVEPOINT attempt")?;
         match work() {
             Ok(()) => self.run("RELEASE attempt").map(|()| None),
-            Err(MirrorError::Database(error)) if error.code().is_some_and(is_expected) => {
-                self.run("ROLLBACK TO attempt; RELEASE attempt").map(|()| Some(describe(&error)))
+            // An attempt around this one may expect the error, and must find its own savepoint.
+            Err(MirrorError::Database(error)) if error.code().is_some() => {
+                self.run("ROLLBACK TO attempt; RELEASE attempt")?;
+                match error.code().is_some_and(is_expected) {
+                    true => Ok(Some(describe(&error))),
+                    false => Err(MirrorError::Database(error)),
+                }
             }
             Err(error) => Err(error),
         }

@@ -11,7 +11,8 @@
 //!
 //! # Invariants
 //! - Every commit leaves the visible tables equal to the ledger at one height, and stores the
-//!   cursor with them. After any failure, the mirror starts again from that.
+//!   cursor with them. After any failure, the mirror starts again from that. A user table that
+//!   cannot follow is withheld from its readers.
 //! - All state is in the database. Memory holds a few responses of the node and bounded caches.
 //! - No SQL text from the ledger is executed, and its names are always quoted.
 #![forbid(unsafe_code)]
@@ -29,6 +30,7 @@ mod revisions;
 mod shape;
 mod snapshot;
 mod user_tables;
+mod withheld;
 mod writer;
 
 pub use builtin::Partitioning;

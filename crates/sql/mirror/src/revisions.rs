@@ -37,7 +37,7 @@ pub(super) fn apply(
             _ if row.record.version() > 1 => {}
             Record::Token(token) => {
                 let update = "UPDATE kanjo.payment_statuses SET symbol = $2,
-                        display_amount = trim_scale(amount * ('1e-' || $3::bigint)::numeric)
+                        display_amount = amount * ('1e-' || $3::bigint)::numeric
                     WHERE symbol IS NULL AND token = $1";
                 let (id, decimals) = (i64::from(token.id.0), i64::from(token.decimals));
                 database.execute(update, &[&id, &token.symbol, &decimals])?;

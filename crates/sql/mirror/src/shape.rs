@@ -149,6 +149,18 @@ impl<'a> Shape<'a> {
         format!("{}.{}", quote(&self.schema), quote(&self.record.name))
     }
 
+    /// Returns whether a column only has a higher limit in `new`, so that PostgreSQL keeps its
+    /// values and does not rewrite the table.
+    pub(super) fn is_widened_in(&self, new: &Self, position: u16) -> bool {
+        use ColumnType::{Numeric, Text, Varchar};
+        let columns = self.definition.column(position).zip(new.definition.column(position));
+        columns.is_some_and(|(old, new)| {
+            let has_limits = [old, new]
+                .map(|it| !it.is_array && matches!(it.kind, Numeric(_) | Text | Varchar(_)));
+            has_limits == [true; 2] && new.kind.includes(old.kind)
+        })
+    }
+
     /// Returns the tag of the staged rows that readers do not see.
     pub(super) fn unpublished_tag(&self) -> Option<u64> {
         let lease = self.record.lease.as_deref();
@@ -166,8 +178,7 @@ impl<'a> Shape<'a> {
         for columns in keys.chain(declared).chain(foreign) {
             indexes.extend(self.index(&columns).filter(|(name, _)| seen.insert(name.clone())));
         }
-        let by_key = ("00000000".to_owned(), "btree (kanjo_key)".to_owned());
-        indexes.into_iter().take(INDEXES_MAX).chain([by_key]).collect()
+        indexes.into_iter().take(INDEXES_MAX).collect()
     }
 
     /// Returns an index on the leading columns that can never refuse a row.

@@ -6,13 +6,16 @@
 //!   never dropped with `CASCADE`.
 //! - A table or row that PostgreSQL cannot hold is left out and listed. It does not stop the
 //!   mirror, because anyone who may write to the ledger could otherwise do that.
+//! - Nor does anything that a user of the database builds on a table or locks. The table is then
+//!   [withheld](super::withheld), and filled again once it can be changed.
 
 use super::builtin::move_grant;
 use super::copy::Line;
-use super::database::{Database, quote, unsigned};
+use super::database::{Database, quote};
 use super::error::{MirrorError, Result};
 use super::records::{self, Changes, RowVersion, keys_of, relations};
 use super::shape::{PROOF_COLUMNS, Shape};
+use super::withheld;
 use kanjo_auth::policy::has_rights;
 use kanjo_sql_server::enums;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -28,6 +31,11 @@ const DDL_LOCK: &str = "1801547370, 2";
 const ROW_ERRORS: &[&str] = &["22", "54"];
 /// The same, and those for a definition.
 const TABLE_ERRORS: &[&str] = &["0A", "22", "42", "54"];
+/// The classes with which another user's view, lock, constraint, trigger or publication prevents a
+/// change.
+const BLOCKED_ERRORS: &[&str] = &["09", "0A", "23", "27", "2B", "40", "42", "55", "P0"];
+/// Limits the time for which payments wait for a lock on a user table.
+const WAIT_BRIEFLY: &str = "SET LOCAL lock_timeout = '100ms'";
 /// The size at which lines are inserted. Padding can make a line far larger than its record.
 const LINES_BYTES_TARGET: usize = 8 << 20;
 
@@ -85,38 +93,119 @@ pub(super) struct UserTables<'a> {
 impl UserTables<'_> {
     /// Applies changes whose records are already stored.
     pub(super) fn apply(self, changes: &Changes<'_>) -> Result<()> {
-        let changed = || relations(changes.records(Table::Relations));
-        let mut filled = self.define(changed())?;
-        filled.extend(self.follow_types(changed().map(|record| record.number))?);
+        let database = self.database;
+        let changed = relations(changes.records(Table::Relations)).map(|record| record.number);
+        let mut due = BTreeSet::from_iter(changed);
+        due.extend(self.users_of_types(&due)?);
+        due.extend(withheld::list(database, withheld::DUE)?);
+        let mut skipped = self.follow(&due)?;
+        for relation in withheld::list(database, withheld::SAFE)? {
+            withheld::release(database, relation)?;
+        }
         let Some(rows) = changes.written.get(&Table::Rows) else { return Ok(()) };
+        skipped.extend(withheld::list(database, withheld::BEHIND)?);
+        database.run(WAIT_BRIEFLY)?;
         let written: BTreeSet<RelationId> = rows.keys().copied().map(relation_of_key).collect();
-        for relation in written.difference(&filled) {
-            let registration = Registration::load(self.database, *relation)?;
+        for relation in written.difference(&skipped) {
+            let registration = Registration::load(database, *relation)?;
             if let Some(registration) = registration.filter(|it| !it.is_rejected)
-                && let Some(shape) = Shape::load(self.database, &registration.record)?
+                && let Some(shape) = Shape::load(database, &registration.record)?
             {
                 let (from, to) = relation_bounds(*relation);
-                self.replace(&shape, rows.range(from..=to))?;
+                let replace = || self.replace(&shape, rows.range(from..=to));
+                if let Some(problem) = database.attempt(BLOCKED_ERRORS, replace)? {
+                    self.leave_behind(shape.record, &problem)?;
+                }
             }
         }
         Ok(())
     }
 
-    /// Gives tables the labels of the enum types among `changed`. The ledger does not rewrite those
-    /// of other owners. Returns the tables that were filled.
-    fn follow_types(self, changed: impl Iterator<Item = RelationId>) -> Result<Vec<RelationId>> {
-        let (changed, mut filled) = (Vec::from_iter(changed.map(|it| i64::from(it.0))), Vec::new());
+    /// Returns the tables whose enum types are among `changed`, and have other labels now. The
+    /// ledger does not rewrite those of other owners.
+    fn users_of_types(self, changed: &BTreeSet<RelationId>) -> Result<Vec<RelationId>> {
+        let (changed, mut users) =
+            (Vec::from_iter(changed.iter().map(|it| i64::from(it.0))), Vec::new());
         if changed.is_empty() {
-            return Ok(filled);
+            return Ok(users);
         }
         let query = "SELECT relation FROM kanjo_mirror.user_tables WHERE enum_types && $1";
         for row in self.database.query(query, &[&changed])? {
-            if let Ok(number) = u32::try_from(unsigned(&row, "relation")?)
-                && let Some(old) = Registration::load(self.database, RelationId(number))?
+            if let Some(old) = Registration::load(self.database, withheld::relation_of(&row)?)?
                 && let Some(new) = Shape::load(self.database, &old.record)?
                 && new.labels_digest() != old.labels_digest
             {
-                filled.extend(self.define([&old.record].into_iter())?);
+                users.push(old.record.number);
+            }
+        }
+        Ok(users)
+    }
+
+    /// Makes the tables of these relations match their stored records, and leaves those behind that
+    /// are blocked. Returns those that were filled from their records.
+    pub(super) fn follow(self, due: &BTreeSet<RelationId>) -> Result<BTreeSet<RelationId>> {
+        let database = self.database;
+        let keys = Vec::from_iter(due.iter().copied().map(RowKey::relation));
+        let stored = records::get(database, Table::Relations, &keys)?;
+        let (records, mut filled) = (Vec::from_iter(relations(stored.iter())), BTreeSet::new());
+        if records.is_empty() {
+            return Ok(filled);
+        }
+        database.run(&format!("SELECT pg_advisory_xact_lock({DDL_LOCK}); {WAIT_BRIEFLY}"))?;
+        let mut attempt = |records: &[&RelationRecord]| match self.name_conflict(records)? {
+            Some(problem) => Ok(Some(problem)),
+            None => database
+                .attempt(BLOCKED_ERRORS, || self.redefine(records).map(|it| filled.extend(it))),
+        };
+        // Tables can swap their names, so they are first tried together.
+        if attempt(&records)?.is_some() {
+            database.run("SET LOCAL lock_timeout = '1ms'")?;
+            for record in &records {
+                if let Some(problem) = attempt(&[*record])? {
+                    self.leave_behind(record, &problem)?;
+                }
+            }
+        }
+        Ok(filled)
+    }
+
+    fn leave_behind(self, record: &RelationRecord, problem: &str) -> Result<()> {
+        let table = format!("{}.{}", quote(&record.schema), quote(&record.name));
+        if !withheld::list(self.database, withheld::BEHIND)?.contains(&record.number) {
+            // The problem can quote a private value, so it is not logged.
+            tracing::warn!(%table, "a table cannot be changed, and is withheld; see the status");
+        }
+        let problem = format!("the table {table} cannot be changed, and is withheld: {problem}");
+        withheld::withhold(self.database, record.number, Some(&problem))
+    }
+
+    /// Says so if one of the tables needs a name that a table other than these still has.
+    fn name_conflict(self, records: &[&RelationRecord]) -> Result<Option<String>> {
+        let names = Vec::from_iter(records.iter().filter_map(|it| Some(Shape::of(it)?.table())));
+        let numbers = Vec::from_iter(records.iter().map(|it| i64::from(it.number.0)));
+        let query = "SELECT min(mirror_name) || ' is the name of another table, which is blocked'
+            FROM kanjo_mirror.user_tables WHERE mirror_name = ANY($1) AND relation <> ALL($2)";
+        self.database.value(query, &[&names, &numbers])
+    }
+
+    /// Works like [`Self::define`], and withholds the tables that older snapshots would misread.
+    fn redefine(self, records: &[&RelationRecord]) -> Result<BTreeSet<RelationId>> {
+        let (database, mut before) = (self.database, Vec::new());
+        let file_of = |table: Option<String>| {
+            database.value::<Option<u32>>("SELECT pg_relation_filenode(to_regclass($1))", &[&table])
+        };
+        let behind = withheld::list(database, withheld::BEHIND)?;
+        for record in records {
+            // A reader knows the table by its new name, which another one may have had.
+            let by_name = file_of(Shape::of(record).map(|it| it.table()))?;
+            let own = file_of(withheld::table_of(database, record.number)?)?;
+            before.push((by_name.or(own), withheld::release(database, record.number)?));
+        }
+        let filled = self.define(records, &behind)?;
+        for (record, (old, was_withheld)) in records.iter().zip(before) {
+            let new = file_of(withheld::table_of(database, record.number)?)?;
+            if new.is_some() && (was_withheld || old.is_some() && old != new) {
+                withheld::withhold(database, record.number, None)?;
             }
         }
         Ok(filled)
@@ -135,18 +224,17 @@ impl UserTables<'_> {
             .is_none_or(|it| it.is_rejected || it.reader.as_deref() != self.reader_of(record)))
     }
 
-    /// Makes the tables match these records. Returns those that were filled from their records.
-    pub(super) fn define<'r>(
+    /// Makes the tables match these records. Returns those that were filled from their records,
+    /// which include all that were `behind`.
+    fn define(
         self,
-        records: impl Iterator<Item = &'r RelationRecord>,
+        records: &[&RelationRecord],
+        behind: &BTreeSet<RelationId>,
     ) -> Result<BTreeSet<RelationId>> {
         // All old names are freed first, because tables can swap them.
         let mut steps = Vec::new();
         for record in records {
             let old = Registration::load(self.database, record.number)?;
-            if old.is_some() {
-                self.database.run(&format!("SELECT pg_advisory_xact_lock({DDL_LOCK})"))?;
-            }
             let name = match (old.as_ref().and_then(Registration::shape), Shape::of(record)) {
                 (Some(old), Some(new)) if old.table() == new.table() => Some(old.table()),
                 (Some(old), Some(_)) => {
@@ -165,7 +253,11 @@ impl UserTables<'_> {
             let delete = "DELETE FROM kanjo_mirror.user_tables WHERE relation = $1";
             self.database.execute(delete, &[&relation])?;
             if let Some(new) = Shape::load(self.database, record)?
-                && self.define_table(old.as_ref().zip(name.as_deref()), &new)?
+                && self.define_table(
+                    old.as_ref().zip(name.as_deref()),
+                    &new,
+                    behind.contains(&record.number),
+                )?
             {
                 filled.insert(record.number);
             }
@@ -181,15 +273,20 @@ impl UserTables<'_> {
 
     /// Alters the table that has the given name now, or else creates it anew, or else rejects it.
     /// Returns whether it was filled.
-    fn define_table(self, old: Option<(&Registration, &str)>, new: &Shape<'_>) -> Result<bool> {
+    fn define_table(
+        self,
+        old: Option<(&Registration, &str)>,
+        new: &Shape<'_>,
+        is_behind: bool,
+    ) -> Result<bool> {
         let (database, record, reader) = (self.database, new.record, self.reader_of(new.record));
         let (mut is_altered, mut is_filled, mut problem, mut granted) = (false, true, None, None);
         let labels = new.labels_digest();
         if let Some((registration, name)) = old
             && let Some(old) = registration.shape()
         {
-            let has_new_labels = registration.labels_digest != labels;
-            let alter = || self.alter(name, &old, new, has_new_labels).map(|it| is_filled = it);
+            let has_old_rows = is_behind || registration.labels_digest != labels;
+            let alter = || self.alter(name, &old, new, has_old_rows).map(|it| is_filled = it);
             is_altered = database.attempt(TABLE_ERRORS, alter)?.is_none();
             match is_altered {
                 true => granted = registration.reader.as_deref(),
@@ -245,6 +342,9 @@ impl UserTables<'_> {
         let columns = own.chain(proof).collect::<Vec<_>>().join(", ");
         self.database.run(&format!("CREATE TABLE {} ({columns})", shape.table()))?;
         self.fill(shape)?;
+        // Without a primary key, a publication of the table would refuse every deletion.
+        let key = format!("CONSTRAINT {} PRIMARY KEY (kanjo_key)", random_name("kanjo_")?);
+        self.database.run(&format!("ALTER TABLE {} ADD {key}", shape.table()))?;
         self.create_indexes(shape, shape.indexes())
     }
 
@@ -277,7 +377,7 @@ impl UserTables<'_> {
         name: &str,
         old: &Shape<'_>,
         new: &Shape<'_>,
-        has_new_labels: bool,
+        has_old_rows: bool,
     ) -> Result<bool> {
         let (database, table) = (self.database, new.table());
         if name != table {
@@ -292,7 +392,7 @@ impl UserTables<'_> {
         }
         let missing_indexes = self.drop_indexes(new)?;
         let (statements, mut needs_fill) = column_changes(old, new, &random_name("kanjo_")?);
-        needs_fill |= has_new_labels;
+        needs_fill |= has_old_rows;
         let rejected =
             format!("FROM {REJECTED_ROWS} WHERE {}", records::between(keys_of(new.record.number)));
         if !statements.is_empty() {
@@ -395,7 +495,9 @@ fn column_changes(old: &Shape<'_>, new: &Shape<'_>, spare: &str) -> (Vec<String>
             first.push(format!("DROP COLUMN {name}"));
             continue;
         };
-        if kept.ty != column.ty {
+        if kept.ty != column.ty && old.is_widened_in(new, *position) {
+            first.push(format!("ALTER COLUMN {name} TYPE {}", kept.ty));
+        } else if kept.ty != column.ty {
             first.push(format!("ALTER COLUMN {name} TYPE {} USING NULL", kept.ty));
             changes_values = true;
         }

@@ -182,8 +182,9 @@ impl Writer<'_> {
         records::scan(database, Table::Relations, records::ALL_KEYS, None, |page| {
             for record in relations(page.values().map(|it| &it.row.record)) {
                 if user_tables.is_outdated(record)? {
-                    cursor
-                        .commit(database, |_| user_tables.define([record].into_iter()).map(drop))?;
+                    cursor.commit(database, |_| {
+                        user_tables.follow(&[record.number].into()).map(drop)
+                    })?;
                 }
             }
             Ok(())
@@ -281,6 +282,12 @@ impl Writer<'_> {
             };
             cursor.history_from -= blocks.len() as u64;
             cursor.history_hash = hash;
+            let mut written = Changes::of(&blocks).written;
+            for table in builtin::state_tables().filter(|it| it.table.retires_items()) {
+                if let Some(versions) = written.remove(&table.table) {
+                    builtin::add_retired(database, table, versions)?;
+                }
+            }
             cursor.partitioning.prepare(database, &blocks)?;
             LogRows::load(database, &blocks, |_| true)?.insert(database, history)
         })

@@ -22,7 +22,8 @@ use std::collections::{HashSet, VecDeque};
 use tokio_postgres::Row;
 
 /// The tables whose records a node has only in its blocks.
-pub(super) const LOGGED_TABLES: [Table; 3] = [Table::Users, Table::Wallets, Table::WalletStates];
+pub(super) const LOGGED_TABLES: [Table; 5] =
+    [Table::Users, Table::Wallets, Table::WalletStates, Table::PendingPayments, Table::Claims];
 /// Number of rows that one query asks for.
 const ROWS_PER_QUERY: usize = 4_096;
 

@@ -6,13 +6,15 @@
 //!  range proofs ─▶ all other state tables and the user tables
 //! ```
 //! A node reads a block for each user, wallet or wallet state that it proves, so those are checked
-//! by range proofs only if some blocks are not read.
+//! by range proofs only if some blocks are not read. So are holds and claims, because only the
+//! blocks have those that were retired.
 //!
 //! # Invariants
 //! - Neither the node nor the database is trusted, and the check writes nothing.
 //! - It holds each snapshot of the database only for one step, so it does not hold back vacuum.
 
 mod comparison;
+mod definitions;
 mod log;
 mod ranges;
 
@@ -72,16 +74,23 @@ pub fn check(
     let (ledger, node) = Ledger::connect(endpoints)?;
     let checker = Checker { database: &database, ledger, verify };
     let mut comparison = Comparison::default();
-    let cursor = database.snapshot(|| {
+    let (cursor, can_compare) = database.snapshot(|| {
         let cursor = Cursor::loaded(&database)?;
         cursor.check_history(&node)?;
-        log::start(&database, &cursor, &mut comparison).map(|()| cursor)
+        let can_compare = definitions::check_builtin(&database, &mut comparison)?;
+        if can_compare {
+            log::start(&database, &cursor, &mut comparison)?;
+        }
+        Ok((cursor, can_compare))
     })?;
     if checker.header_hash(cursor.height)? != cursor.header_hash {
         return Err(FollowError::Diverged(cursor.height).into());
     }
-    let lowest = log::check(&checker, &cursor, history_from, &mut comparison)?;
-    let skipped_rows = ranges::check(&checker, lowest > 0, &mut comparison)?;
+    let (mut lowest, mut skipped_rows) = (cursor.height + 1, 0);
+    if can_compare {
+        lowest = log::check(&checker, &cursor, history_from, &mut comparison)?;
+        skipped_rows = ranges::check(&checker, lowest > 0, &mut comparison)?;
+    }
     let Cursor { height, header_hash, history_from, .. } = cursor;
     let (checked_from, rows) = (lowest.max(history_from), comparison.rows);
     let differences = comparison.into_differences();

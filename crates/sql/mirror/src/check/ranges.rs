@@ -5,7 +5,7 @@
 
 use super::comparison::{Comparison, DifferenceKind};
 use super::log::LOGGED_TABLES;
-use super::{Checker, among, check_content, mirrored_tables, source_of};
+use super::{Checker, among, check_content, definitions, mirrored_tables, source_of};
 use crate::copy::Line;
 use crate::cursor::Cursor;
 use crate::database::{Database, quote};
@@ -14,6 +14,7 @@ use crate::ledger::follow_chain;
 use crate::records::{self, ALL_KEYS, RowVersion, Versions, keys_of, relations};
 use crate::shape::Shape;
 use crate::user_tables::without_ddl;
+use crate::withheld;
 use kanjo_api::keys::{next_key, previous_key};
 use kanjo_client::ClientError;
 use kanjo_proof::{Fact, Statement};
@@ -243,6 +244,15 @@ impl RangeCheck<'_> {
         let versions: Versions<'_> =
             proven_records(statement, table, from, to)?.into_iter().filter_map(version).collect();
         let Some(relation) = relation else {
+            // No proof has a retired item, but the ledger retires only those that are finished.
+            let live = |is_open| {
+                format!("{condition} AND (({is_open}) IS NOT FALSE OR {})", among(versions.keys()))
+            };
+            let condition = match table {
+                Table::PendingPayments => live("status = 'open'"),
+                Table::Claims => live("open > 0"),
+                _ => condition.clone(),
+            };
             return checker.compare_state(table, &versions, &condition, self.comparison);
         };
         let own = format!("{condition} AND {}", records::between(keys_of(relation)));
@@ -263,14 +273,12 @@ impl RangeCheck<'_> {
         condition: &str,
     ) -> Result<()> {
         let (database, table) = (self.checker.database, shape.table());
-        if database.value("SELECT to_regclass($1) IS NULL", &[&table])? {
-            self.comparison.report(
-                &table,
-                "",
-                DifferenceKind::Missing,
-                Vec::new(),
-                "the whole table",
-            );
+        if withheld::list(database, withheld::BEHIND)?.contains(&shape.record.number) {
+            let text = "the latest changes of the table, which is withheld; see the status";
+            self.comparison.report(&table, "", DifferenceKind::Missing, Vec::new(), text);
+            return Ok(());
+        }
+        if !definitions::check_user_table(database, shape, self.comparison)? {
             return Ok(());
         }
         let (mut line, mut rejected) = (Line::default(), Vec::new());

@@ -173,12 +173,12 @@ impl Value {
                 .into(),
             Self::Number(units) => Numeric::from_big(units.into(), 0).into(),
             Self::Display(units, decimals) => {
-                Numeric::from_big(units.into(), decimals.into()).trim_scale().into()
+                Numeric::from_big(units.into(), decimals.into()).into()
             }
             Self::Signed(amount, decimals) => {
                 let magnitude =
                     Numeric::from_big((amount.gain() + amount.loss()).into(), decimals.into());
-                if amount.loss() > 0 { magnitude.negate() } else { magnitude }.trim_scale().into()
+                if amount.loss() > 0 { magnitude.negate() } else { magnitude }.into()
             }
             Self::Date(date) => {
                 let days = i32::try_from(date.days_since(kanjo_types::Date::MIN)).ok();

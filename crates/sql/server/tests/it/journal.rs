@@ -333,7 +333,7 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
         "SELECT display_debit FROM trial_balance WHERE token = 3 AND label = 'merchant'";
     assert_eq!(one(&sql, overdrawn).await, "7.01");
     let first = "SELECT sum(display_debit), sum(display_credit) FROM trial_balance FOR SYSTEM_TIME AS OF 1 WHERE token = 3";
-    assert_eq!(lines(&sql, first).await, ["200|200"]);
+    assert_eq!(lines(&sql, first).await, ["200.00|200.00"]);
     assert_eq!(code(&sql, "DELETE FROM journal").await, "42501");
 }
 
@@ -379,7 +379,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
                 "SELECT display_change, display_balance, counterparty, external_id, category, metadata ->> 'till',
                     value_date = (time AT TIME ZONE 'UTC')::date FROM journal WHERE payment_id = '{payment}' AND wallet = '{from}'"
             ),
-            format!("-2.5|97.5|{to}|order-1|food|\"7\"|t"),
+            format!("-2.50|97.50|{to}|order-1|food|\"7\"|t"),
         ),
         (
             format!("SELECT sum(amount), count(metadata) FROM journal WHERE refunded_payment = '{payment}' AND direction = 'credit'"),

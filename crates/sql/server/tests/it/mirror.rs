@@ -7,7 +7,9 @@ use crate::common::text::{code, lines, one};
 use kanjo_api::SubmitOutcome;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_proof::{Fact, ProofFile};
-use kanjo_sql_mirror::{DatabaseAddress, DifferenceKind, MirrorError, Options, Partitioning};
+use kanjo_sql_mirror::{
+    DatabaseAddress, DifferenceKind, Mirror, MirrorError, Options, Partitioning,
+};
 use kanjo_sql_server::FollowError;
 use kanjo_testing::postgres::Postgres;
 use kanjo_types::label::LabelTarget;
@@ -381,6 +383,126 @@ async fn the_reader_sees_what_read_all_does_and_its_views_are_never_dropped() {
     mirror.stop().unwrap();
 }
 
+/// Starts a mirror with a table `t` that the role `analyst` may read.
+async fn mirror_with_analyst(node: &Node, postgres: &Postgres) -> (Target, Mirror) {
+    let target = Target::new(postgres, "target", node).await;
+    run(&connect(&postgres.url()).await, "CREATE ROLE analyst LOGIN").await;
+    let tables = "CREATE TABLE t (id int PRIMARY KEY, n int, name varchar(10));
+        INSERT INTO t VALUES (1, 1, 'a'), (2, 2, 'b'); GRANT SELECT ON t TO PUBLIC;
+        CREATE TABLE other (n int)";
+    run(&node.connect("alice").await, tables).await;
+    let mirror =
+        target.start_with(Options { reader: Some("analyst".into()), ..Options::default() });
+    target.wait(node);
+    (target, mirror)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_that_blocks_a_user_table_delays_payments_or_shows_old_rows() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (target, _mirror) = mirror_with_analyst(&node, &postgres).await;
+    let (alice, analyst) = (node.connect("alice").await, target.connect("analyst").await);
+    let (user, admin) = (target.connect("target").await, target.connect("operator").await);
+    run(&admin, "CREATE PUBLICATION warehouse FOR ALL TABLES").await;
+    for (obstacle, change, remedy) in [
+        (
+            "CREATE VIEW v AS TABLE ledger_public.t",
+            "ALTER TABLE t ALTER name TYPE varchar(20)",
+            "DROP VIEW v",
+        ),
+        ("BEGIN; TABLE ledger_public.t", "ALTER TABLE t ADD note text", "COMMIT"),
+        ("BEGIN; LOCK ledger_public.t IN SHARE MODE", "UPDATE t SET n = n + 1", "COMMIT"),
+        (
+            "CREATE UNIQUE INDEX mine ON ledger_public.t (n)",
+            "UPDATE t SET n = 0",
+            "DROP INDEX ledger_public.mine",
+        ),
+        (
+            "CREATE VIEW v AS TABLE ledger_public.t",
+            "DROP TABLE t; CREATE TABLE t (n int); GRANT SELECT ON t TO PUBLIC",
+            "DROP VIEW v",
+        ),
+    ] {
+        run(&user, obstacle).await;
+        run(&alice, change).await;
+        run(&alice, "UPDATE t SET n = n + 1; INSERT INTO other VALUES (1); ALTER TABLE other ALTER n TYPE bigint").await;
+        submit(&node, payments(&node, 1));
+        let height = node.node.as_ref().unwrap().height();
+        let status = target.wait_until("payments arrive", |it| it.has_reached(height));
+        assert!(status.problem.is_some_and(|it| it.contains(r#""public"."t""#)), "{obstacle}");
+        assert_eq!(code(&analyst, "TABLE ledger_public.t").await, "42501", "{obstacle}");
+        let count = one(&alice, "SELECT count(*) FROM other").await;
+        assert_eq!(one(&target.sql, "SELECT count(*) FROM ledger_public.other").await, count);
+        run(&user, remedy).await;
+        target.assert_user_tables(&node).await;
+        run(&analyst, "TABLE ledger_public.t").await;
+    }
+    target.assert_same(&node).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_report_sees_its_rows_or_an_error_during_a_migration() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (target, _mirror) = mirror_with_analyst(&node, &postgres).await;
+    let (alice, report) = (node.connect("alice").await, target.connect("analyst").await);
+    let count = "SELECT count(*) FROM ledger_public.t";
+    for (change, is_rewritten) in [
+        ("ALTER TABLE t ALTER name TYPE varchar(30)", false),
+        ("ALTER TABLE t ADD note text DEFAULT 'x'", false),
+        ("ALTER TABLE t ALTER n TYPE bigint", true),
+        (
+            "CREATE TABLE u AS TABLE t; GRANT SELECT ON u TO PUBLIC; DROP TABLE t; ALTER TABLE u RENAME TO t",
+            true,
+        ),
+    ] {
+        run(&report, "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE kanjo_mirror.status").await;
+        run(&alice, change).await;
+        // A further commit of the mirror does not give the table back too early.
+        for _ in 0..2 {
+            submit(&node, payments(&node, 1));
+            let height = node.node.as_ref().unwrap().height();
+            target.wait_until("the change arrives", |it| {
+                it.has_reached(height) && it.problem.is_none()
+            });
+        }
+        match is_rewritten {
+            true => assert_eq!(code(&report, count).await, "42501", "{change}"),
+            false => assert_eq!(one(&report, count).await, "2", "{change}"),
+        }
+        run(&report, "ROLLBACK").await;
+        target.wait(&node);
+        assert_eq!(one(&report, count).await, "2", "{change}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_check_finds_definitions_with_which_readers_see_other_data() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (target, mirror) = mirror_with_analyst(&node, &postgres).await;
+    mirror.stop().unwrap();
+    let user_table = r#""ledger_public"."t""#;
+    for (tampering, undo, table) in [
+        ("ALTER TABLE kanjo.journal ENABLE ROW LEVEL SECURITY", "ALTER TABLE kanjo.journal DISABLE ROW LEVEL SECURITY", "kanjo.journal"),
+        ("ALTER TABLE ledger_public.t ENABLE ROW LEVEL SECURITY", "ALTER TABLE ledger_public.t DISABLE ROW LEVEL SECURITY", user_table),
+        ("ALTER TABLE ledger_public.t ADD approved bool DEFAULT true", "ALTER TABLE ledger_public.t DROP approved", user_table),
+        ("ALTER TABLE ledger_public.t ALTER n TYPE text", "ALTER TABLE ledger_public.t ALTER n TYPE int USING n::int", user_table),
+        ("ALTER TABLE kanjo.claims RENAME paid TO owed", "ALTER TABLE kanjo.claims RENAME owed TO paid", "kanjo.claims"),
+        (
+            "ALTER VIEW kanjo.balances RENAME TO genuine;
+             CREATE VIEW kanjo.balances AS SELECT * FROM kanjo.genuine WHERE current_user = 'target'",
+            "DROP VIEW kanjo.balances; ALTER VIEW kanjo.genuine RENAME TO balances",
+            "kanjo.balances",
+        ),
+    ] {
+        run(&target.sql, tampering).await;
+        let found = target.check(&node).differences;
+        let first = found.first().map(|it| (it.table.as_str(), it.kind));
+        assert_eq!((first, found.len()), (Some((table, DifferenceKind::Changed)), 1), "{tampering}");
+        run(&target.sql, undo).await;
+    }
+    assert_eq!(target.check(&node).differences, []);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_check_finds_changed_missing_and_extra_rows_but_not_lag() {
     use DifferenceKind::{Changed, Extra, Missing};
@@ -447,7 +569,7 @@ async fn the_check_finds_changed_missing_and_extra_rows_but_not_lag() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_check_is_misled_neither_by_concurrent_ddl_nor_by_the_owner_of_the_database() {
-    use DifferenceKind::{Extra, Missing};
+    use DifferenceKind::{Changed, Extra, Missing};
     let (node, postgres) = (Node::start(), Postgres::start());
     let (alice, target) =
         (node.connect("alice").await, Target::new(&postgres, "target", &node).await);
@@ -485,6 +607,8 @@ async fn the_check_is_misled_neither_by_concurrent_ddl_nor_by_the_owner_of_the_d
     let tampering = "DELETE FROM kanjo.journal WHERE height = 0; DELETE FROM kanjo.blocks WHERE height = 0;
         DELETE FROM kanjo.payment_statuses WHERE height = 0; UPDATE kanjo_mirror.cursor SET history_from = 1;
         CREATE TABLE ledger_public.invented (n int);
+        DO $$ BEGIN EXECUTE (SELECT 'ALTER TABLE ledger_public.t DROP CONSTRAINT ' || conname
+            FROM pg_constraint WHERE conrelid = 'ledger_public.t'::regclass AND contype = 'p'); END $$;
         ALTER TABLE ledger_public.t ALTER kanjo_key DROP NOT NULL;
         INSERT INTO ledger_public.t VALUES (0, NULL, 1, 1, 0, '');
         ALTER TABLE kanjo.payment_statuses ALTER height DROP NOT NULL;
@@ -498,6 +622,7 @@ async fn the_check_is_misled_neither_by_concurrent_ddl_nor_by_the_owner_of_the_d
     let expected = [
         (r#""ledger_public"."invented""#, Extra),
         (r#""ledger_public"."t""#, Extra),
+        ("kanjo.balances", Changed),
         ("kanjo.balances", Extra),
         ("kanjo.blocks", Missing),
         ("kanjo.payment_statuses", Extra),

@@ -10,15 +10,19 @@ use std::time::{Duration, Instant};
 use tokio_postgres::{Client, NoTls};
 
 /// The ledger's own tables that the mirror has.
-const TABLES: [&str; 15] = [
+const TABLES: [&str; 19] = [
     "balances",
     "blocks",
     "chart_categories",
+    "claims",
     "classifications",
+    "closed_periods",
     "closures",
+    "freezes",
     "journal",
     "labels",
     "payment_statuses",
+    "pending_payments",
     "refunds",
     "reversals",
     "token_books",
@@ -113,7 +117,7 @@ impl Target {
     pub fn wait(&self, node: &Node) -> Status {
         let height = node.node.as_ref().unwrap().height();
         self.wait_until("the mirror catches up", |it| {
-            it.has_reached(height) && it.problem.is_none()
+            it.has_reached(height) && it.problem.is_none() && it.withheld_tables == 0
         })
     }
 
