@@ -40,8 +40,7 @@ def check_unit(place, name, schema):
     """Reports a member or parameter whose name does not say whether it holds smallest units."""
     forms = [schema, schema.get("additionalProperties"), *schema.get("oneOf", []), *schema.get("allOf", [])]
     references = {form.get("$ref", "").split("/")[-1] for form in forms if isinstance(form, dict)}
-    # `posted` is the name of a status, which holds the amount of the last capture.
-    if bool(references & {"Amount", "SignedAmount"}) != name.endswith("_minor") and name != "posted":
+    if bool(references & {"Amount", "SignedAmount"}) != name.endswith("_minor"):
         defects.append(f"{place} {name}: an amount in smallest units, and nothing else, must end in _minor")
 
 

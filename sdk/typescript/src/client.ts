@@ -87,6 +87,9 @@ const SupportedGenesis: Codec<Genesis> = {
   },
 };
 
+/** The results of a transaction whose order was paid before. */
+const DUPLICATES = new Set(["external_id_taken", "already_captured", "payment_request_paid"]);
+
 /** A client of one ledger. Share it among concurrent calls. It holds nothing that needs closing. */
 export class Kanjo extends Reader {
   /** The hash of the genesis. Every signature is valid only on this ledger. */
@@ -148,7 +151,7 @@ export class Kanjo extends Reader {
     if (!(transaction instanceof SignedTransaction))
       throw new InvalidArgumentError("transaction", "use SignedTransaction.fromJSON");
     const outcome = this.#submitter.submit(transaction, signalOf(options)).catch(async (error: unknown) => {
-      if (!(error instanceof FailedError && error.code === "external_id_taken")) throw error;
+      if (!(error instanceof FailedError && DUPLICATES.has(error.code))) throw error;
       const original = (await this.transaction(error.receipt.id, options).catch(() => null))?.duplicate_of;
       if (!original) throw error;
       const message = `This is a duplicate of ${original}, which stands.`;

@@ -128,8 +128,8 @@ export class FailedError extends KanjoError {
     /** Why a contract reverted, if the code is `reverted` and the node could be asked. */
     readonly revert: Revert | null = null,
     /**
-     * The transaction, user or wallet that already has the external id, if the code is
-     * `external_id_taken` and the node could be asked. That original stands.
+     * The transaction, user or wallet that this one repeats, if the code is `external_id_taken`,
+     * `already_captured` or `payment_request_paid` and the node could be asked. That original stands.
      */
     readonly duplicateOf: string | null = null,
   ) {

@@ -239,6 +239,7 @@ export const ResultCodeMessages = {
   too_many_freezes: "A target has at most 32 freezes, and the last must be indefinite and block both directions. This one was not imposed; lift another first.",
   change_conflict: "This would overwrite a change made since it was proposed, or an announced policy. Propose it again; to withdraw an announcement, set the policy that is in force.",
   already_imported: "Another import has covered some of these days of the wallet; leave them out.",
+  already_captured: "The hold was already captured, and that payment stands.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -1185,8 +1186,8 @@ export type Links = { version: number; previous: Hash; transaction: Hash };
 export const Links: c.Codec<Links> = c.struct({ version: c.u64, previous: Hash, transaction: Hash });
 
 /** The status of a hold. */
-export type PendingStatus = "open" | { posted: Amount } | "voided" | "expired";
-export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", Amount], ["voided", null], ["expired", null]);
+export type PendingStatus = "open" | { posted: { amount_minor: Amount } } | "voided" | "expired";
+export const PendingStatus: c.Codec<PendingStatus> = c.union(["open", null], ["posted", c.struct({ amount_minor: Amount })], ["voided", null], ["expired", null]);
 
 /** A hold: money that is set aside for a later payment. */
 export type PendingRecord = { id: PendingId; links: Links; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; fee_minor: Amount; created_ms: number; expires_ms: number; agent: UserId | null; chain: PendingId; members: PendingId[]; reference: string; status: PendingStatus; tolerance_minor: Amount; captured_minor: Amount; fee_paid_minor: Amount; counted_minor: Amount; counted_ms: number; changes: number; disputed: boolean; taken_minor: Amount };
@@ -2376,7 +2377,7 @@ export type TransactionView = {
   result: ResultCode;
   /** Zero-based index of the operation that failed. */
   failed_operation: number | null;
-  /** If it failed with `external_id_taken`: the transaction, user or wallet that has the external id. Only a client that may read the author gets it. */
+  /** If it failed as a duplicate: the transaction that has its external id, captured its hold or paid its request, or else the user or wallet that has its external id. Only a client that may read the author gets it. */
   duplicate_of: string | null;
   /** The signed transaction. */
   transaction: SignedTransaction;
@@ -2800,6 +2801,8 @@ export type DryRun = {
   result: ResultCode;
   /** What the result means. */
   message: string;
+  /** If it would fail as a duplicate: the id of the original. */
+  duplicate_of: string | null;
   /** Zero-based index of the operation that would fail. */
   failed_operation: number | null;
   /** The movements of the wallets that the client may read. If it would fail, none is made, and the list ends with the one that failed. */
@@ -2811,7 +2814,7 @@ export type DryRun = {
   /** Height of the block whose state it ran on. */
   height: number;
 };
-export const DryRun: c.Codec<DryRun> = c.struct({ result: ResultCode, message: c.string, failed_operation: c.option(c.u32), movements: c.list(DryRunMovement), balances: c.list(DryRunBalance), is_complete: c.bool, height: c.u64 });
+export const DryRun: c.Codec<DryRun> = c.struct({ result: ResultCode, message: c.string, duplicate_of: c.option(c.string), failed_operation: c.option(c.u32), movements: c.list(DryRunMovement), balances: c.list(DryRunBalance), is_complete: c.bool, height: c.u64 });
 
 /** Whether a wallet has a registered name. */
 export type PayeeNameStatus = "attested" | "unregistered" | "unavailable";

@@ -122,8 +122,7 @@ export function Items<Item>({
 
 export function Value({ name, value, token }: ValueProps): ReactNode {
   const t = useT();
-  // The status `posted` holds the amount of a hold's last capture.
-  const isAmount = name.endsWith("_minor") || name === "posted";
+  const isAmount = name.endsWith("_minor");
   if (typeof value === "bigint") return isAmount ? <Units units={value} token={token} /> : `${value}`;
   if (typeof value === "number") return <NumberValue name={name} value={value} />;
   if (typeof value === "string") return <TextValue name={name} value={value} />;

@@ -27,7 +27,7 @@ export function RowLink({ record }: { record: ledger.Record }) {
   return <Id value={id || locate(record)[1]} to={routeOfRow(record)} />;
 }
 
-/** Returns the name of an enum's variant: `"open"`, or `"posted"` for `{ posted: 5n }`. */
+/** Returns the name of an enum's variant: `"open"`, or `"posted"` for `{ posted: { … } }`. */
 const variantOf = (value: string | object) => (typeof value === "string" ? value : (Object.keys(value)[0] ?? ""));
 
 type Listed<Name> = ledger.RecordView & { record: Row<Name> };

@@ -3,12 +3,12 @@
 
 use crate::client::{Client, Page, page_query};
 use crate::error::{ClientError, Optional as _};
-use kanjo_api::submit::{describe_original, taken_external_id};
+use kanjo_api::payments::is_duplicate;
 use kanjo_api::{HistoryPage, RecordPage, RecordView, SubmitOutcome};
 use kanjo_types::label::ExternalIdRecord;
 use kanjo_types::money::{AdminAction, ReversalEvidence};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::{Address, BridgeId, TokenId, TransactionBody, TransactionId, UserId, WalletId};
+use kanjo_types::{Address, BridgeId, TokenId, TransactionId, UserId, WalletId};
 
 /// That whose rows are listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,16 +60,16 @@ impl Client {
         })
     }
 
-    /// Explains that `body` has failed as a duplicate, and names the original. Returns `None` for
-    /// any other outcome, or if the original cannot be read.
+    /// Returns the id of what a transaction has repeated, if it has failed as a duplicate and a
+    /// node can name the original.
     #[must_use]
-    pub fn explain_duplicate(
-        &self,
-        body: &TransactionBody,
-        outcome: &SubmitOutcome,
-    ) -> Option<String> {
-        let original = self.external_id(taken_external_id(body, outcome)?).ok()??;
-        Some(describe_original(&original).1)
+    pub fn original_of(&self, outcome: &SubmitOutcome) -> Option<String> {
+        match *outcome {
+            SubmitOutcome::Recorded { id, result, .. } if is_duplicate(result) => {
+                self.transaction(id).ok()?.duplicate_of
+            }
+            SubmitOutcome::Recorded { .. } | SubmitOutcome::Refused { .. } => None,
+        }
     }
 
     /// Fetches versions of a row, newest first.

@@ -11,7 +11,7 @@ use kanjo_api::retry::{self, Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_api::timeline::TIMELINE_HEADER;
 use kanjo_api::{
     BINARY_MEDIA_TYPE, BatchSubmitResponse, CONNECTION_HEADER, ErrorBody, FORWARDED_HEADER,
-    OUTCOMES_MAX, RecordView, SubmitOutcome, outcomes_path,
+    OUTCOMES_MAX, SubmitOutcome, TransactionView, outcomes_path,
 };
 use kanjo_auth::{AuthError, Gate, ON_BEHALF_OF_HEADER, Principal};
 use kanjo_http::ApiError;
@@ -19,7 +19,6 @@ use kanjo_http::submission_stream::Answer;
 use kanjo_limits::Caller;
 use kanjo_runtime::backoff::transfer_time;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::record::{Record, RowKey};
 use kanjo_types::stored::decode_signed;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{TransactionId, codec};
@@ -175,14 +174,13 @@ impl Forwarder {
         reply.inspect(|outcomes| note_signatures(caller, outcomes))
     }
 
-    /// Looks up a row of `external_ids` at the leader, which has every final block.
-    pub async fn external_id(&self, key: RowKey) -> Option<Record> {
-        let url = format!("{}/v1/records/external_ids/{}", self.directory.leader()?, key.0);
+    /// Asks the leader, which has every final block, for the original of a duplicate.
+    pub async fn original_of(&self, id: TransactionId) -> Option<String> {
+        let url = format!("{}/v1/transactions/{id}", self.directory.leader()?);
         let (headers, deadline) = (HeaderMap::new(), Instant::now() + LOOK_UP_TIMEOUT);
         let answer =
             self.upstream.send_buffered(Method::GET, &url, headers, Bytes::new(), deadline);
-        let view: RecordView = serde_json::from_slice(&answer.await.ok()?.body).ok()?;
-        Some(view.record)
+        serde_json::from_slice::<TransactionView>(&answer.await.ok()?.body).ok()?.duplicate_of
     }
 
     /// Looks up the outcomes of transactions, each paired with its position in the request. Queries

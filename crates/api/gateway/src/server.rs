@@ -13,9 +13,9 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use futures_util::future::BoxFuture;
-use kanjo_api::AT_LEAST_HEADER;
 use kanjo_api::retry::highest_block;
 use kanjo_api::timeline::TIMELINE_HEADER;
+use kanjo_api::{AT_LEAST_HEADER, SubmitOutcome};
 use kanjo_auth::{AccessConfig, AuthError, Cursor, Gate, is_safe_for_secrets};
 use kanjo_http::extract::number_in_header;
 use kanjo_http::monitor::metrics_text_response;
@@ -288,9 +288,9 @@ async fn submit(gateway: Arc<Gateway>, request: Request) -> Response {
     let reply = gateway.forwarder.submit(&client, &caller, transactions).await;
     let height = reply.as_deref().map_or(0, highest_block);
     let timeline = gateway.forwarder.upstream.note_height(height);
-    let original = match format.taken_external_id(&reply) {
-        Some(key) => gateway.forwarder.external_id(key).await,
-        None => None,
+    let original = match format.duplicate(&reply) {
+        Some((_, SubmitOutcome::Recorded { id, .. })) => gateway.forwarder.original_of(*id).await,
+        Some((_, SubmitOutcome::Refused { .. })) | None => None,
     };
     (timeline.map(|it| [(TIMELINE_HEADER, it)]), format.respond(&caller, reply, original).await)
         .into_response()

@@ -10,7 +10,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use kanjo_api::frames::{self, FrameError};
-use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody};
+use kanjo_api::payments::is_duplicate;
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome};
 use kanjo_auth::Principal;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{measure_json, parse_json};
@@ -18,7 +19,6 @@ use kanjo_http::server::read_submission;
 use kanjo_limits::{Caller, FairSemaphore, Permit};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::record::{Record, RowKey};
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
 use kanjo_types::{TransactionBody, codec};
 use std::sync::LazyLock;
@@ -102,21 +102,25 @@ pub async fn read_transactions(
 }
 
 impl ResponseFormat {
-    /// Returns the key of the row of `external_ids` that the response should name, if a
-    /// transaction in JSON has failed as a duplicate.
+    /// Returns a transaction in JSON and its outcome, if it has failed as a duplicate.
     #[must_use]
-    pub fn taken_external_id(&self, reply: &Reply) -> Option<RowKey> {
+    pub fn duplicate<'a>(
+        &'a self,
+        reply: &'a Reply,
+    ) -> Option<(&'a TransactionBody, &'a SubmitOutcome)> {
         let Self::Transaction(body) = self else { return None };
-        kanjo_api::submit::taken_external_id(body, reply.as_ref().ok()?.first()?)
+        let outcome = reply.as_ref().ok()?.first()?;
+        matches!(outcome, SubmitOutcome::Recorded { result, .. } if is_duplicate(*result))
+            .then_some((body, outcome))
     }
 
     /// Returns the response for a request's reply, which has one outcome for each transaction.
-    /// `original` is the row of [`Self::taken_external_id`].
+    /// `original` is the id of what a [duplicate](Self::duplicate) repeats.
     pub async fn respond(
         self,
         caller: &Caller,
         reply: Reply,
-        original: Option<Record>,
+        original: Option<String>,
     ) -> Response {
         let mut outcomes = match (reply, &self) {
             (Ok(outcomes), _) => outcomes,
@@ -135,8 +139,8 @@ impl ResponseFormat {
             Self::Transaction(body) => {
                 match (kanjo_api::submit::answer(&body, outcomes.swap_remove(0)), original) {
                     (Ok(submitted), _) => Json(submitted).into_response(),
-                    (Err(problem), Some(Record::ExternalId(original))) => {
-                        ApiError::from(problem.with_original(&original)).into_response()
+                    (Err(problem), Some(original)) => {
+                        ApiError::from(problem.with_original(original)).into_response()
                     }
                     (Err(problem), _) => ApiError::from(problem).into_response(),
                 }

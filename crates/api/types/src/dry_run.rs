@@ -94,6 +94,9 @@ pub struct DryRun {
     pub result: ResultCode,
     /// What the result means.
     pub message: String,
+    /// If it would fail as a duplicate: the id of the original.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duplicate_of: Option<String>,
     /// Zero-based index of the operation that would fail.
     pub failed_operation: Option<u32>,
     /// The movements of the wallets that the client may read. If it would fail, none is made, and

@@ -514,8 +514,9 @@ pub struct TransactionView {
     pub result: ResultCode,
     /// Zero-based index of the operation that failed.
     pub failed_operation: Option<u32>,
-    /// If it failed with `external_id_taken`: the transaction, user or wallet that has the external
-    /// id. Only a client that may read the author gets it.
+    /// If it failed as a duplicate: the transaction that has its external id, captured its hold or
+    /// paid its request, or else the user or wallet that has its external id. Only a client that
+    /// may read the author gets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub duplicate_of: Option<String>,
     /// The signed transaction.

@@ -3,7 +3,6 @@
 use crate::events::EventId;
 use crate::{SubmitOutcome, schema};
 use kanjo_types::TransactionId;
-use kanjo_types::label::ExternalIdRecord;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
 use serde::{Deserialize, Serialize};
@@ -83,11 +82,11 @@ impl ErrorBody {
         self
     }
 
-    /// Names what already has the external id of a request.
+    /// Names the transaction, user or wallet that a request has repeated.
     #[must_use]
-    pub fn with_original(mut self, original: &ExternalIdRecord) -> Self {
-        let (id, detail) = crate::submit::describe_original(original);
-        (self.detail, self.ids.duplicate_of) = (detail, Some(id));
+    pub fn with_original(mut self, original: String) -> Self {
+        self.detail = crate::submit::duplicate_detail(&self.code, &original);
+        self.ids.duplicate_of = Some(original);
         self
     }
 }

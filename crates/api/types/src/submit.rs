@@ -138,38 +138,32 @@ fn quotas_used_by(operation: &Operation) -> &'static [Resource] {
     }
 }
 
-/// Returns the key of the row of `external_ids` because of which `body` has failed as a duplicate.
-/// There is no such row if the transaction itself has the id twice.
+/// Returns the key of the row of `external_ids` that the `label` operation at `index` of `body`
+/// would create.
 #[must_use]
-pub fn taken_external_id(body: &TransactionBody, outcome: &SubmitOutcome) -> Option<RowKey> {
-    let &SubmitOutcome::Recorded {
-        id,
-        result: ResultCode::ExternalIdTaken,
-        failed_operation: Some(index),
-        ..
-    } = outcome
-    else {
-        return None;
-    };
+pub fn taken_external_id(body: &TransactionBody, index: u32) -> Option<RowKey> {
     let (target, label) = body.operations.get(index as usize)?.as_label()?;
-    Some(RowKey::external_id(target.subject(id).kind(), label.external_id?, body.author))
+    Some(RowKey::external_id(target.subject(body.id()).kind(), label.external_id?, body.author))
 }
 
-/// Returns the id of the transaction, user or wallet that has an external id, and the explanation
-/// for a request that has repeated it.
+/// Returns the id of the transaction, user or wallet that has an external id.
 #[must_use]
-pub fn describe_original(original: &ExternalIdRecord) -> (String, String) {
-    let (noun, id) = match original.subject {
-        LabelSubject::User(user) => ("user", user.to_string()),
-        LabelSubject::Wallet(wallet) => ("wallet", wallet.to_string()),
-        LabelSubject::Payment { transaction, .. } => ("transaction", transaction.to_string()),
+pub fn original_id(original: &ExternalIdRecord) -> String {
+    match original.subject {
+        LabelSubject::User(user) => user.to_string(),
+        LabelSubject::Wallet(wallet) => wallet.to_string(),
+        LabelSubject::Payment { transaction, .. } => transaction.to_string(),
+    }
+}
+
+/// Explains that a request has failed with the result `code`, because it repeats `original`.
+#[must_use]
+pub fn duplicate_detail(code: &str, original: &str) -> String {
+    let remedy = match code == ResultCode::ExternalIdTaken.code() {
+        true => " It has the same external id; use another one only for something new.",
+        false => "",
     };
-    let detail = format!(
-        "This is a duplicate: the external id {:?} belongs to {noun} {id}, which stands. Use \
-         another external id only for something new.",
-        original.external_id
-    );
-    (id, detail)
+    format!("This is a duplicate of {original}, which stands.{remedy}")
 }
 
 /// Returns the response for the transaction `body`, which had this outcome.

@@ -34,7 +34,22 @@ pub struct CliError {
     /// Suggested next step or command.
     pub hint: Option<String>,
     /// The transaction that is, or may be, recorded.
-    pub transaction: Option<Box<TransactionId>>,
+    pub transaction: Option<Box<FailedTransaction>>,
+}
+
+/// The transaction that an error is about.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct FailedTransaction {
+    /// Its id.
+    pub id: TransactionId,
+    /// The id of the transaction, user or wallet that it has repeated, if it is a duplicate.
+    pub duplicate_of: Option<String>,
+}
+
+impl From<TransactionId> for Box<FailedTransaction> {
+    fn from(id: TransactionId) -> Self {
+        Self::new(FailedTransaction { id, duplicate_of: None })
+    }
 }
 
 /// The result of a command.
@@ -66,7 +81,7 @@ impl CliError {
     pub fn outcome_unknown(id: TransactionId, cause: &str) -> Self {
         let error =
             Self::new("outcome_unknown", format!("outcome unknown for transaction {id}: {cause}"));
-        Self { exit: EXIT_UNKNOWN, transaction: Some(Box::new(id)), ..error }.hint(format!(
+        Self { exit: EXIT_UNKNOWN, transaction: Some(id.into()), ..error }.hint(format!(
             "it may have taken effect, or do so until it expires; check with 'kanjo tx show {id}'. \
              Only a command with the same --idempotency-key is safe to repeat"
         ))
@@ -121,7 +136,8 @@ impl CliError {
             "message": self.message,
             "field": self.field,
             "hint": self.hint,
-            "transaction": self.transaction,
+            "transaction": self.transaction.as_ref().map(|it| it.id),
+            "duplicate_of": self.transaction.as_ref().and_then(|it| it.duplicate_of.as_ref()),
         }})
     }
 }
@@ -242,8 +258,10 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
 /// actions.
 fn hint_for_policy_code(code: &str) -> Option<&'static str> {
     Some(match code {
-        "unknown_pending" | "already_settled" | "pending_expired" | "not_agent"
-        | "exceeds_reserved" | "excess_declined" => "check its status: kanjo hold show HOLD",
+        "unknown_pending" | "already_settled" | "already_captured" | "pending_expired"
+        | "not_agent" | "exceeds_reserved" | "excess_declined" => {
+            "check its status: kanjo hold show HOLD"
+        }
         "payment_request_paid" | "payment_request_mismatch" | "payment_request_cancelled" => {
             "check its status: kanjo request show REQUEST"
         }

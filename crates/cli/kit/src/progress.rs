@@ -59,7 +59,7 @@ impl Progress {
                     "transaction {id} succeeded and is final, but then: {}",
                     error.message
                 ),
-                transaction: Some(Box::new(id)),
+                transaction: Some(id.into()),
                 ..error.hint(format!("do not repeat the command; see: kanjo tx show {id}"))
             },
         }

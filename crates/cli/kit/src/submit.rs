@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Session};
 use crate::draft;
-use crate::error::{CliError, CliResult, hint_for_code};
+use crate::error::{CliError, CliResult, FailedTransaction, hint_for_code};
 use crate::output::text::say;
 use crate::output::text::{bold, dim, parse_duration};
 use crate::proven::untrusted;
@@ -427,15 +427,17 @@ pub fn submit(client: &Client, signed: &SignedTransaction) -> CliResult<SendOutc
             let count = signed.body.operations.iter().filter(|one| !is_implied(one)).count();
             let at = failed_operation.filter(|_| count > 1);
             let at = at.map_or_else(String::new, |at| format!(" at operation {}", at + 1));
-            let detail = client.explain_duplicate(&signed.body, &outcome).unwrap_or_else(|| {
-                kanjo_api::submit::failure_detail(&signed.body, result, failed_operation)
-            });
+            let original = client.original_of(&outcome);
+            let detail = match &original {
+                Some(original) => kanjo_api::submit::duplicate_detail(result.code(), original),
+                None => kanjo_api::submit::failure_detail(&signed.body, result, failed_operation),
+            };
             let message = format!(
                 "{detail} Nothing was changed; recorded as failed{at} in block {height}, \
                  transaction {id}."
             );
             let fail = CliError {
-                transaction: Some(Box::new(id)),
+                transaction: Some(Box::new(FailedTransaction { id, duplicate_of: original })),
                 ..CliError::new(result.code(), message)
             };
             Err(match hint_for_code(result.code()) {

@@ -258,7 +258,7 @@ fn write_pending(
     let (members, money) = (pending.members.len(), |amount| money(*token, amount));
     let status = match pending.status {
         PendingStatus::Open => format!("open until {}", Utc(pending.expires_ms)),
-        PendingStatus::Posted(paid) => format!("captured with {}", money(paid)),
+        PendingStatus::Posted { amount: paid } => format!("captured with {}", money(paid)),
         PendingStatus::Voided => "released".to_owned(),
         PendingStatus::Expired => "expired".to_owned(),
     };
@@ -266,7 +266,7 @@ fn write_pending(
         if_nonzero(pending.fee).map(|fee| format!("plus a fee of {}", money(fee))),
         if_nonzero(pending.tolerance).map(|more| format!("with a tolerance of {}", money(more))),
         if_nonzero(pending.captured)
-            .filter(|_| !matches!(pending.status, PendingStatus::Posted(_)))
+            .filter(|_| !matches!(pending.status, PendingStatus::Posted { .. }))
             .map(|captured| money(captured) + " captured"),
         (members > 0).then(|| format!("{members} more in its chain")),
         (pending.chain != *id).then(|| format!("in the chain of {}", pending.chain)),

@@ -367,6 +367,8 @@ codes! {
         ChangeConflict = 234, "change_conflict", "This would overwrite a change made since it was proposed, or an announced policy. \
             Propose it again; to withdraw an announcement, set the policy that is in force.";
         AlreadyImported = 235, "already_imported", "Another import has covered some of these days of the wallet; leave them out.";
+        /// A duplicate: a capture has ended the hold.
+        AlreadyCaptured = 236, "already_captured", "The hold was already captured, and that payment stands.";
     }
 }
 

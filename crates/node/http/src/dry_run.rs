@@ -5,6 +5,7 @@
 //! - Its answer depends only on final rows that the client may read, and on which ids exist.
 
 use super::access::{Caller, forbidden};
+use super::duplicates::original_of;
 use super::extract::{JsonBody, Query};
 use super::limits::run_as_query;
 use super::lookup::wait_final;
@@ -14,6 +15,7 @@ use axum::extract::State;
 use kanjo_api::dry_run::{
     DRY_RUN_OPERATIONS_MAX, DryRun, DryRunBalance, DryRunMovement, DryRunRequest,
 };
+use kanjo_api::submit::duplicate_detail;
 use kanjo_auth::policy::Viewer;
 use kanjo_http::ApiError;
 use kanjo_ledger::admission::required_header_heights;
@@ -24,6 +26,7 @@ use kanjo_node_data::query::rows::LedgerRows;
 use kanjo_types::journal::{Account, PostingKind};
 use kanjo_types::money::Condition;
 use kanjo_types::record::StateExtra;
+use kanjo_types::stored::Location;
 use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{Operation, ResultCode, TransactionBody};
 use serde::Deserialize;
@@ -162,10 +165,18 @@ fn run(
         DryRunBalance { wallet, token, balance, reserved, overdraft, claims, previous }
     };
     let result = failure.map_or(ResultCode::Ok, |(code, _)| code);
+    drop(ledger);
+    let failed_operation = failure.map(|(_, operation)| operation);
+    let next = Location { height: height + 1, position: 0 };
+    let duplicate_of = original_of(reader, body, (result, failed_operation), next)
+        .filter(|_| viewer.may_read_user(body.author));
     Ok(DryRun {
         result,
-        message: result.message().to_owned(),
-        failed_operation: failure.map(|(_, operation)| operation),
+        message: duplicate_of
+            .as_ref()
+            .map_or_else(|| result.message().to_owned(), |it| duplicate_detail(result.code(), it)),
+        duplicate_of,
+        failed_operation,
         movements: movements.into_iter().map(view).collect(),
         balances: states.into_iter().map(balance).collect(),
         is_complete: !has_skipped_rules,

@@ -13,6 +13,7 @@ mod codes;
 mod coverage;
 mod credentials;
 mod dry_run;
+mod duplicates;
 mod eth;
 mod events;
 mod extract;

@@ -21,7 +21,8 @@ use kanjo_api::journal::{PaymentPage, PaymentView, TokenUnit};
 use kanjo_api::payments::History as _;
 use kanjo_api::payments::{
     HoldPage, HoldView, MovementPage, MovementView, PAYMENTS_PAGE_MAX, PaymentQuery,
-    PaymentRequestView, PaymentStatus, item_label, labelled_item, row_of_item, row_versions,
+    PaymentRequestView, PaymentStatus, StoredTransaction, item_label, labelled_item, row_of_item,
+    row_versions,
 };
 use kanjo_api::schema;
 use kanjo_http::ApiError;
@@ -46,7 +47,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::stored::Location;
 use kanjo_types::{
-    PaymentId, PaymentRequestId, PendingId, Record, Table, TokenId, TransactionId, UserId,
+    ClaimId, PaymentId, PaymentRequestId, PendingId, Record, Table, TokenId, TransactionId, UserId,
     WalletId, codec,
 };
 use serde::Deserialize;
@@ -269,6 +270,15 @@ async fn payments_of_operation(
     .await
 }
 
+/// Returns whether a claim that a transaction has paid was left by the reversal of one of
+/// `payments`.
+fn repays(transaction: &StoredTransaction, claim: ClaimId, payments: &[Item]) -> bool {
+    transaction.entry.rows.iter().any(|row| {
+        matches!(&row.record, Record::Claim(it)
+            if it.id == claim && it.payment.is_some_and(|id| payments.contains(&Item::Payment(id))))
+    })
+}
+
 /// Works like [`payments_of_operation`] for all movements, and adds the refunds and reversals that
 /// have inherited the operation's `external_id`.
 async fn movements_of_operation(
@@ -311,6 +321,11 @@ async fn movements_of_operation(
                 let filter = match (it.kind, it.item) {
                     (PostingKind::Refund, Some(item)) if paid.contains(&item) => &filter,
                     (PostingKind::Reversal, _) => &inheriting,
+                    (PostingKind::Claim, Some(Item::Claim(id)))
+                        if repays(transaction, id, &paid) =>
+                    {
+                        &filter
+                    }
                     _ => continue,
                 };
                 if history.may_read_posting(transaction, it) {
@@ -517,9 +532,10 @@ pub(super) struct KindQuery {
 /// Lists all movements of money, with the filters and pages of `/v1/payments`: also issuances,
 /// redemptions, refunds, reversals and interest.
 ///
-/// An external id finds the movements of its operation, followed by their refunds and reversals.
-/// If the id was never assigned, a client with the scope `read-all` gets the attempts with that id
-/// that failed, as far as this node holds their blocks.
+/// An external id finds the movements of its operation, followed by their refunds, their reversals
+/// and the payments of the claims that those left. If the id was never assigned, a client with the
+/// scope `read-all` gets the attempts with that id that failed, as far as this node holds their
+/// blocks.
 #[utoipa::path(get, path = "/v1/movements", tag = "journal", operation_id = "find_movements",
     params(PaymentQuery,
         ("kind" = Option<schema::PostingKind>, Query, description = "The rule that moved the money; by default any but `fee`.")),

@@ -2,14 +2,15 @@
 
 use super::Api;
 use super::access::check_conditions;
+use super::duplicates::original_of;
 use super::limits::caller;
+use super::lookup::blocking;
 use super::lookup::wait_final;
 use super::{cluster, forward, passkey, readiness, replay, timeline};
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use kanjo_api::retry::highest_block;
 use kanjo_api::submit::{Submitted, answer};
 use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
@@ -17,15 +18,13 @@ use kanjo_gateway::{Transactions, client_of, read_transactions};
 use kanjo_http::ApiError;
 use kanjo_http::QueryRules;
 use kanjo_http::server::Streamed;
-use kanjo_ledger::state::table::Row as _;
 use kanjo_limits::{Permit, Reason, WAITED_TOO_LONG};
 use kanjo_node_data::health::Health;
 use kanjo_node_engine::pipeline::submission::Submission;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::stored::author_of;
+use kanjo_types::stored::{Location, author_of};
 use kanjo_types::transaction::RefusalError;
-use kanjo_types::{SignedTransaction, codec};
+use kanjo_types::{SignedTransaction, TransactionBody, codec};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -70,7 +69,7 @@ pub(super) async fn submit(State(api): State<Arc<Api>>, mut request: Request) ->
     timeline::name_in(&api, checked.await.into_response())
 }
 
-async fn read_and_run(api: &Api, request: Request) -> Result<Response, ApiError> {
+async fn read_and_run(api: &Arc<Api>, request: Request) -> Result<Response, ApiError> {
     let is_follower = forward::should_forward(api, request.headers());
     check_health(api, is_follower)?;
     let (client, caller) = client_of(&request);
@@ -91,19 +90,28 @@ async fn read_and_run(api: &Api, request: Request) -> Result<Response, ApiError>
         api.metrics.activity.record_submission(arrival.elapsed());
         api.metrics.submit_latency.observe(arrival.elapsed());
     }
-    let original = match format.taken_external_id(&reply) {
-        Some(key) => external_id(api, key, reply.as_deref().map_or(0, highest_block)).await,
+    let original = match format.duplicate(&reply) {
+        Some((body, outcome)) => original(api, body, outcome).await,
         None => None,
     };
     Ok(format.respond(&caller, reply, original).await)
 }
 
-/// Returns a row of `external_ids`, once the block at `height` is final on this node.
-async fn external_id(api: &Api, key: RowKey, height: u64) -> Option<Record> {
+/// Returns the original of a duplicate, once its block is final on this node.
+async fn original(
+    api: &Arc<Api>,
+    body: &TransactionBody,
+    outcome: &SubmitOutcome,
+) -> Option<String> {
+    let &SubmitOutcome::Recorded { height, position, result, failed_operation, .. } = outcome
+    else {
+        return None;
+    };
     wait_final(api, height).await.ok()?;
-    let ledger = api.reader.ledger.read();
-    let row = ledger.auxiliary(Table::ExternalIds).get(&key)?;
-    (row.location().height <= height).then(|| row.record.clone())
+    let (api, body, at) = (Arc::clone(api), body.clone(), Location { height, position });
+    blocking(move || Ok(original_of(&api.reader, &body, (result, failed_operation), at)))
+        .await
+        .ok()?
 }
 
 /// Submits a transaction that this node has signed, and returns once it has succeeded.

@@ -2,20 +2,19 @@
 
 use super::access::Caller;
 use super::coverage::{require_full_history, withheld};
+use super::duplicates::original_of;
 use super::extract::{Path, Query};
 use super::lookup::{blocking, parse, wait_indexed};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::submit::{describe_original, taken_external_id};
-use kanjo_api::{BatchSubmitResponse, OUTCOMES_MAX, SubmitOutcome, TransactionView, schema};
+use kanjo_api::{BatchSubmitResponse, OUTCOMES_MAX, TransactionView, schema};
 use kanjo_http::ApiError;
-use kanjo_ledger::state::table::Row as _;
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::query::journal;
 use kanjo_node_engine::pipeline::submission::recorded;
 use kanjo_types::stored::{Block, Entry, Location, decode_signed};
-use kanjo_types::{Record, Table, TransactionBody, TransactionId};
+use kanjo_types::{Record, TransactionId};
 use serde::Deserialize;
 use std::sync::Arc;
 
@@ -97,19 +96,6 @@ fn only<T>(items: impl IntoIterator<Item = T>, is_visible: &[bool]) -> Vec<T> {
     items.into_iter().zip(is_visible).filter_map(|(item, is)| is.then_some(item)).collect()
 }
 
-/// Returns the id of what already had the external id of a transaction that failed as a duplicate.
-fn original_of(api: &Api, entry: &Entry, body: &TransactionBody) -> Option<String> {
-    let Entry { ref record, result, failed_operation, .. } = *entry;
-    let (id, height, position) = (record.id, record.height, record.position);
-    let outcome =
-        SubmitOutcome::Recorded { id, height, position, result, failed_operation, replayed: false };
-    let key = taken_external_id(body, &outcome)?;
-    let ledger = api.reader.ledger.read();
-    let row = ledger.auxiliary(Table::ExternalIds).get(&key)?;
-    let Record::ExternalId(original) = &row.record else { return None };
-    (row.location() < Location { height, position }).then(|| describe_original(original).0)
-}
-
 fn view(
     api: &Api,
     caller: &Caller,
@@ -122,7 +108,9 @@ fn view(
     let visible = caller.visible(api, entry, &transaction.body).ok_or_else(unknown)?;
     let entries = journal::entries(&api.reader, caller.0.viewer(), entry, &transaction.body)?;
     let may_read_author = caller.0.viewer().may_read_user(transaction.body.author);
-    let duplicate_of = original_of(api, entry, &transaction.body).filter(|_| may_read_author);
+    let duplicate_of =
+        original_of(&api.reader, &transaction.body, (entry.result, entry.failed_operation), at)
+            .filter(|_| may_read_author);
     let mut record = entry.record.clone();
     if !visible.has_all_operations() {
         let body = &mut transaction.body;

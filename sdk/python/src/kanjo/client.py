@@ -27,6 +27,9 @@ _BATCH_MAX = 65_536
 # A worker ends a submission at its deadline; the caller waits this much longer for its verdict.
 _VERDICT_GRACE_S = 1.0
 
+# The results of a transaction whose order was paid before.
+_DUPLICATES = {"external_id_taken", "already_captured", "payment_request_paid"}
+
 
 def _check_version(version: int) -> None:
     if version != GENESIS_VERSION:
@@ -159,7 +162,7 @@ class Kanjo(Prover):
                 if not has_results(transaction):
                     return receipt
             except FailedError as error:
-                if error.code not in ("reverted", "external_id_taken"):
+                if error.code != "reverted" and error.code not in _DUPLICATES:
                     raise
             # The rest reads from a node, which blocks.
             return await asyncio.to_thread(self._wait, submission)
@@ -178,7 +181,7 @@ class Kanjo(Prover):
             revert = Revert(calls[0].output)
             detail = repr(revert.reason) if revert.reason else error.detail
             return FailedError(error.code, detail, receipt, operation, revert)
-        if error.code == "external_id_taken":
+        if error.code in _DUPLICATES:
             with suppress(KanjoError):
                 if original := self.transaction(receipt.id).duplicate_of:
                     detail = f"this is a duplicate of {original}, which stands"

@@ -92,8 +92,8 @@ class FailedError(KanjoError):
         self.failed_operation = operation
         #: Why a contract reverted, if the code is `reverted` and the node could be asked.
         self.revert = revert
-        #: The transaction, user or wallet that already has the external id, if the code is
-        #: `external_id_taken` and the node could be asked. That original stands.
+        #: The transaction, user or wallet that this one repeats, if the node could be asked. The
+        #: code is then `external_id_taken`, `already_captured` or `payment_request_paid`.
         self.duplicate_of = duplicate_of
 
 

@@ -142,7 +142,8 @@ pub fn all_attempts(operations: &[Operation]) -> Postings {
 /// further attempt, so it is neither listed as failed nor reported as declined.
 #[must_use]
 pub fn is_duplicate(result: ResultCode) -> bool {
-    matches!(result, ResultCode::ExternalIdTaken | ResultCode::PaymentRequestPaid)
+    use ResultCode::{AlreadyCaptured, ExternalIdTaken, PaymentRequestPaid};
+    matches!(result, ExternalIdTaken | PaymentRequestPaid | AlreadyCaptured)
 }
 
 /// Returns whether the `owner` of a wallet signed a transaction. Anyone can name any wallet in one

@@ -249,7 +249,7 @@ fn transact(
                     .hint("only operators may deploy here: pass an operator's wallet as --from");
             }
             let failed = error.transaction.as_ref().filter(|_| error.code == "reverted");
-            match failed.and_then(|id| reason(&receipt(session, id.0).ok()?)) {
+            match failed.and_then(|it| reason(&receipt(session, it.id.0).ok()?)) {
                 Some(reason) => {
                     CliError { message: format!("{} Reason: {reason}", error.message), ..error }
                 }

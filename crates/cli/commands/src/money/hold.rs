@@ -352,8 +352,8 @@ fn status_text(record: &PendingRecord, labels: &Labels<'_>) -> String {
     match (record.status, record.captured > Amount::ZERO) {
         (PendingStatus::Open, false) => format!("open, {remaining} on hold"),
         (PendingStatus::Open, true) => format!("open, {remaining} on hold, {captured} captured"),
-        (PendingStatus::Posted(_), _) if record.changes == 0 => format!("captured {captured}"),
-        (PendingStatus::Posted(_), _) => format!("captured {captured} in total"),
+        (PendingStatus::Posted { .. }, _) if record.changes == 0 => format!("captured {captured}"),
+        (PendingStatus::Posted { .. }, _) => format!("captured {captured} in total"),
         (PendingStatus::Voided, false) => "released".to_owned(),
         (PendingStatus::Voided, true) => format!("captured {captured}, the rest released"),
         (PendingStatus::Expired, false) => "expired, funds released".to_owned(),

@@ -30,7 +30,11 @@ pub enum PendingStatus {
     /// The funds are on hold.
     Open,
     /// It ended with a capture. This amount was paid in all, and the rest was released.
-    Posted(Amount),
+    Posted {
+        /// The sum of all captures.
+        #[serde(rename = "amount_minor")]
+        amount: Amount,
+    },
     /// The agent, a reversal or a seizure released all that was not captured.
     Voided,
     /// It expired, and all that was not captured was released.
@@ -106,7 +110,7 @@ impl PendingRecord {
     pub fn remaining(&self) -> Amount {
         match self.status {
             PendingStatus::Open => Amount(self.amount.0.saturating_sub(self.captured.0)),
-            PendingStatus::Posted(_) | PendingStatus::Voided | PendingStatus::Expired => {
+            PendingStatus::Posted { .. } | PendingStatus::Voided | PendingStatus::Expired => {
                 Amount::ZERO
             }
         }

@@ -9,6 +9,7 @@
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
 use crate::query::trial_balance::{balances_before, scan, visit_lines};
+use kanjo_api::journal::booked_balance;
 use kanjo_api::statistics::{Holder, HolderPage};
 use kanjo_ledger::State;
 use kanjo_ledger::state::table::Row as _;
@@ -66,7 +67,7 @@ impl HolderScan {
     }
 
     fn add(&mut self, wallet: WalletId, balances: Balances) {
-        let amount = balances.balance.gain().saturating_add(balances.reserved.0);
+        let amount = booked_balance(balances).gain();
         let rank = (Reverse(amount), wallet);
         self.total += u64::from(amount > 0);
         if amount == 0 || Some(rank) <= self.after {

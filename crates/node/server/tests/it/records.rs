@@ -62,7 +62,7 @@ fn lists_hold_the_rows_of_a_subject_newest_first() {
         pending_payments.collect::<Vec<_>>()
     };
     let open = PendingStatus::Open;
-    let posted = PendingStatus::Posted(Amount(10));
+    let posted = PendingStatus::Posted { amount: Amount(10) };
     for limit in [1, 2, 3, 1_000] {
         let all = [(last, open), (ids[2], open), (ids[1], open), (ids[0], posted)];
         assert_eq!(listed(&w2, limit), all);

@@ -53,7 +53,9 @@ pub fn assert_retired(genesis: &kanjo_types::Genesis, client: &Client, hold: Pen
     assert_eq!(client.proof_of_record(table, key).unwrap_err().code(), Some("retired"));
     let prover = Prover::new(client.clone(), genesis.clone(), TrustPolicy::default());
     let last = prover.record(table, key).unwrap().expect("it existed");
-    assert!(matches!(&last, Record::Pending(it) if it.status == PendingStatus::Posted(Amount(7))));
+    assert!(
+        matches!(&last, Record::Pending(it) if it.status == PendingStatus::Posted { amount: Amount(7) })
+    );
     assert_eq!(client.record(table, key).unwrap().record, last);
     let versions = client.record_history(table, key, Page::default()).unwrap().versions;
     assert_eq!(Vec::from_iter(versions.iter().map(|it| it.hash)), [last.hash(), last.previous()]);

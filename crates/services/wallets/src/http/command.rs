@@ -12,7 +12,7 @@ use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use kanjo_api::submit::taken_external_id;
+use kanjo_api::submit::{original_id, taken_external_id};
 use kanjo_api::{ErrorBody, QuotasView, SubmitOutcome};
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_client::ProvenToken;
@@ -21,7 +21,7 @@ use kanjo_http::extract::{idempotency_key, parse_json, read_body};
 use kanjo_types::label::{ExternalIdRecord, LabelKind, LabelSubject};
 use kanjo_types::quota::Resource;
 use kanjo_types::record::RowKey;
-use kanjo_types::{Operation, Refusal, ResultCode, TransactionId};
+use kanjo_types::{Operation, Refusal, ResultCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl Manager {
             let original = key.map_or(Ok(None), |key| self.client.external_id(key));
             if let Some(original) = original.map_err(problem::of_query)? {
                 let taken = problem::certain_failure(ResultCode::ExternalIdTaken, field);
-                let mut problem = taken.body.with_original(&original);
+                let mut problem = taken.body.with_original(original_id(&original));
                 if let Some(noun) = self.unpaid_kind(&original) {
                     problem.detail = format!(
                         "The external id {id:?} belongs to a {noun}, which may not have been paid. \
@@ -170,20 +170,6 @@ impl Manager {
         }
     }
 
-    /// Returns the transaction that has paid the request, or ended the hold with a capture, of a
-    /// failed operation.
-    fn first_payment(&self, operation: &Operation, result: ResultCode) -> Option<TransactionId> {
-        match (result, operation) {
-            (ResultCode::PaymentRequestPaid, Operation::PayRequest(it)) => {
-                Some(self.client.payment_request(it.request).ok()?.payment?.id.transaction)
-            }
-            (ResultCode::AlreadySettled, Operation::Post { pending, .. }) => {
-                self.final_capture(*pending).ok()?
-            }
-            _ => None,
-        }
-    }
-
     /// Completes the problem of a transaction that was recorded as failed.
     fn explain<T: RequestBody>(
         &self,
@@ -196,7 +182,8 @@ impl Manager {
         else {
             return Ok(failure);
         };
-        let taken = taken_external_id(&receipt.body, outcome);
+        let taken = taken_external_id(&receipt.body, *index)
+            .filter(|_| *result == ResultCode::ExternalIdTaken);
         if let Some(duplicate) = self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
             return Ok(duplicate.with_outcome(outcome.clone()));
         }
@@ -206,10 +193,11 @@ impl Manager {
             T::field_of(operations, *index).filter(|_| *result != ResultCode::WalletUnavailable);
         if let Some(operation) = operations.get(*index as usize) {
             problem.detail = self.remedy(operation, *result).unwrap_or(problem.detail);
-            problem.ids.duplicate_of =
-                self.first_payment(operation, *result).map(|it| it.to_string());
         }
-        Ok(problem)
+        Ok(match self.client.original_of(outcome) {
+            Some(original) => problem.with_original(original),
+            None => problem,
+        })
     }
 
     /// Describes a failure that only whoever runs the manager can mend.

@@ -212,7 +212,7 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
 }
 
 /// Treats an object whose block the ledger has pruned as missing, so that later events can follow.
-fn unless_pruned<T>(result: Result<Option<T>>) -> Result<Option<T>> {
+pub(super) fn unless_pruned<T>(result: Result<Option<T>>) -> Result<Option<T>> {
     result.or_else(|error| if error.body.status == 410 { Ok(None) } else { Err(error) })
 }
 
@@ -292,12 +292,6 @@ impl Manager {
             let Some(view) = unless_pruned(problem::optional(self.client.hold(id)))? else {
                 return Ok(true);
             };
-            // A repeat of the capture that ended the hold declines nothing, so it has no event.
-            if source.result == ResultCode::AlreadySettled
-                && unless_pruned(self.final_capture(id))?.is_some()
-            {
-                return Ok(false);
-            }
             event.hold = self.hold_details(view.as_of(at, source.hold.as_deref()))?;
             return Ok(event.hold.is_some());
         }
@@ -359,7 +353,9 @@ impl Manager {
         };
         self.add_payments(source, &mut event)?;
         let is_shown = self.add_subject(source, &parties, &mut event)?;
-        if event.customer.is_some() {
+        if source.kind == EventType::ClaimPaid {
+            event.external_id = event.payment.as_ref().and_then(PaymentDetails::external_id);
+        } else if event.customer.is_some() {
             event.external_id = parties.first().and_then(|it| it.external_id.clone());
         }
         Ok(is_shown.then_some((event, parties)))

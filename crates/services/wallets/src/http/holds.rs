@@ -204,16 +204,6 @@ impl Manager {
         Ok(Some(it))
     }
 
-    /// Returns the transaction of the capture that ended a hold. A further capture repeats that
-    /// one. A hold whose rest was released or has expired has none, even if a part was captured.
-    pub(super) fn final_capture(&self, id: PendingId) -> Result<Option<TransactionId>> {
-        if !self.hold_record(id)?.is_some_and(|it| matches!(it.status, PendingStatus::Posted(_))) {
-            return Ok(None);
-        }
-        let view = problem::optional(self.client.hold(id))?;
-        Ok(view.and_then(|it| Some(it.payments.last()?.transaction)))
-    }
-
     /// Returns one of the manager's holds with its proven record.
     fn hold(&self, id: PendingId) -> Result<(OwnHold, Box<PendingRecord>)> {
         let unknown = || problem::unknown("hold", "id");

@@ -7,11 +7,13 @@ use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::parties::Party;
+use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::{TokenRef, schema};
+use kanjo_custody::Kind;
 use kanjo_http::ApiError;
 use kanjo_http::extract::Path;
 use kanjo_types::record::auxiliary::{PaymentRequestRecord, PaymentRequestStatus};
@@ -169,7 +171,13 @@ pub(super) async fn pay(
         let PaymentRequestRecord { id: request, token, to, amount, .. } = *record;
         let payment =
             Operation::PayRequest(PayRequest { request, token, from: payer.wallet, to, amount });
-        Ok(body.label().around(payment, payer.customer))
+        let operations = body.label().around(payment, payer.customer);
+        // The ledger is certain to fail a duplicate, so no limit of the client may hide that it is
+        // one.
+        Ok(match record.status {
+            PaymentRequestStatus::Paid => Plan::assessed(operations, Kind::Pay, None),
+            _ => operations.into(),
+        })
     };
     command.run(plan, Manager::payment_of).await
 }

@@ -25,7 +25,7 @@ use kanjo_http::extract::{Path, Query};
 use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
-use kanjo_types::record::RowKey;
+use kanjo_types::record::{Record, RowKey};
 use kanjo_types::transaction::{InterbankTransfer, Refund};
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
 use serde::{Deserialize, Serialize};
@@ -113,7 +113,7 @@ pub(super) struct Payment {
     /// The reference, or empty.
     reference: String,
     /// The id of the hold, payment request, schedule or bundle that made it, or of the payment that
-    /// it refunds.
+    /// it refunds or repays.
     item: Option<String>,
     #[serde(flatten)]
     label: Label,
@@ -149,6 +149,12 @@ pub(super) struct PaymentDetails {
     timeline: Vec<Step>,
     /// False if blocks that the ledger has pruned may hold its label or further steps.
     is_complete: bool,
+}
+
+impl PaymentDetails {
+    pub(super) fn external_id(&self) -> Option<String> {
+        self.payment.label.external_id.clone()
+    }
 }
 
 /// A page of movements.
@@ -305,6 +311,11 @@ impl Manager {
             view.payee_token = Some(std::mem::replace(&mut view.token, token));
             view.id.posting += 1;
         }
+        if view.kind == PostingKind::Claim
+            && let Some(payment) = self.repaid(view.id, view.item.as_deref())?
+        {
+            (view.item, view.label) = (Some(payment.id.to_string()), payment.label);
+        }
         let token = self.token_of(view.token)?;
         let decimal = |amount| Decimal::new(amount, token.decimals);
         let payment = Payment {
@@ -334,6 +345,17 @@ impl Manager {
             timeline: timeline(view.timeline, token.decimals),
             is_complete: view.is_complete,
         }))
+    }
+
+    /// Returns the payment whose chargeback has left the `claim` that a movement pays.
+    fn repaid(&self, movement: PaymentId, claim: Option<&str>) -> Result<Option<PaymentView>> {
+        let rows = self.client.transaction(movement.transaction).map_err(problem::of_query)?.rows;
+        let payment = rows.into_iter().find_map(|row| match row {
+            Record::Claim(it) if claim == Some(&it.id.to_string()) => it.payment,
+            _ => None,
+        });
+        // The movement is shown even if the block of its payment has been pruned.
+        payment.map_or(Ok(None), |id| super::events::unless_pruned(self.paid(id)))
     }
 
     /// Returns whether a payment failed that the manager did not ask for. Anyone can record such a
@@ -598,8 +620,9 @@ pub(super) async fn get(
 /// `next_cursor`. Those that failed are listed only with the status `failed`, and only for their
 /// payer, which for a top-up is `treasury`.
 ///
-/// An external id finds the movements of its request, oldest first, and then their refunds and
-/// reversals. If no request with that id has succeeded, it finds those that were declined.
+/// An external id finds the movements of its request, oldest first, and then their refunds,
+/// reversals and repayments. If no request with that id has succeeded, it finds those that were
+/// declined.
 #[utoipa::path(get, path = "/v1/payments", tag = "payments", operation_id = "find_payments",
     params(ListParameters, KindParameter),
     responses((status = 200, description = "A page of movements.", body = PaymentList), (status = 422)))]

@@ -342,7 +342,7 @@ fn pending_payments() -> RowTable {
             "posted",
             Kind::Units,
             of!(Pending, pending => match pending.status {
-                PendingStatus::Posted(amount) => Value::units(amount),
+                PendingStatus::Posted { amount } => Value::units(amount),
                 _ => Value::Null,
             }),
         ),

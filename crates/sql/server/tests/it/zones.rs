@@ -117,7 +117,7 @@ async fn money_is_charged_paid_returned_and_recalled() {
     let paid_out = order(&mirror, &format!("'{wallet}', 'JPY', 20, max_fee => 5")).await;
     assert_eq!(lines(&mirror, &paid).await, ["accepted||480||invoice 7"]);
     assert!(lines(&bob, &paid).await.is_empty());
-    let in_flight = "SELECT port, payload::jsonb #>> '{order,amount}' FROM zone_packets
+    let in_flight = "SELECT port, payload::jsonb #>> '{order,amount_minor}' FROM zone_packets
         WHERE status = 'in_flight' ORDER BY sequence";
     assert_eq!(lines(&mirror, in_flight).await, ["kanjo.order|480", "kanjo.order|20"]);
 

@@ -217,10 +217,12 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
             json!({ "from": "alice" }),
             "payment_request_paid",
         ),
-        (format!("holds/{hold}/capture"), json!({}), "already_settled"),
+        (format!("holds/{hold}/capture"), json!({}), "already_captured"),
     ] {
         let first = app.post(&path, "", body.clone()).ok();
+        kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=1");
         let second = app.post(&path, "", body);
+        kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --remove");
         second.is(422, code);
         assert_eq!(second.json()["duplicate_of"], first["transaction_id"]);
     }
@@ -228,7 +230,7 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
     assert!(!events.to_string().contains("declined"), "{events}");
     assert_eq!(kinds(&app, "status=failed"), json!([]));
     let of_node = kanjo_apps::get(&format!("{}/v1/events?limit=100", dev.api)).unwrap();
-    assert!(!of_node.to_string().contains("payment.declined"), "{of_node}");
+    assert!(!of_node.to_string().contains("declined"), "{of_node}");
     // The money that the issuer gave to the treasury is no top-up.
     assert_eq!(each(&events, "type")[0], "funds.moved");
     assert_eq!(kinds(&app, "kind=top_up"), json!(["top_up"]));
@@ -260,7 +262,7 @@ fn a_chargeback_that_leaves_a_claim_shows_what_is_owed_until_it_is_repaid() {
     let dollars = |body| with(body, "token", "USD");
     let of_shop = |amount| with(dollars(funding(amount)), "customer", "shop");
     app.post("top-ups", "", dollars(funding("100"))).ok();
-    let payment = app.post("payments", "", dollars(yen("100"))).id();
+    let payment = app.post("payments", "", order(dollars(yen("100")), "order-8")).id();
     app.post("withdrawals", "", of_shop("60")).ok();
     let chargeback = json!({ "payment": payment, "reason": "FRAUD" });
     let too_much = with(chargeback.clone(), "amount", "100.01");
@@ -281,5 +283,10 @@ fn a_chargeback_that_leaves_a_claim_shows_what_is_owed_until_it_is_repaid() {
     assert_eq!(repay("").ok()["amount"], "40.00");
     repay("").is(422, "nothing_to_pay");
     assert_eq!(app.get(&format!("payments/{payment}")).ok()["unrecovered"], "0.00");
+    let found = app.get("payments?external_id=order-8").ok()["payments"].take();
+    assert_eq!(each(&found, "kind"), json!(["payment", "reversal", "claim", "claim"]));
+    assert_includes(&found[3], &json!({ "item": payment, "external_id": "order-8" }));
+    let events = app.get("events?limit=100").ok()["events"].take();
+    assert_eq!(events.as_array().unwrap().last().unwrap()["external_id"], "order-8");
     app.post("withdrawals", "", of_shop("10")).ok();
 }

@@ -207,7 +207,13 @@ pub(crate) fn capture(
     amount: Option<Amount>,
     keep_rest: bool,
 ) -> OperationResult {
-    let chain = open_chain(tx, pending, is_signed_by_agents)?;
+    let chain = open_chain(tx, pending, is_signed_by_agents).map_err(|code| {
+        let is_captured = |it: &PendingRecord| matches!(it.status, PendingStatus::Posted { .. });
+        // A hold whose rest was released or has expired is not paid, even if a part was captured.
+        let is_repeat = code == ResultCode::AlreadySettled
+            && chain_of(tx, pending).is_some_and(|chain| chain.iter().any(is_captured));
+        if is_repeat { ResultCode::AlreadyCaptured } else { code }
+    })?;
     if tx.signing_operator().is_none() && disputing(tx, &chain).any(|payer| !tx.signed_by(&payer)) {
         return Err(ResultCode::AuthorityRevoked);
     }
@@ -264,7 +270,7 @@ fn capture_one(
     if stays_open {
         return keep_open(tx, pending);
     }
-    tx.put(PendingRecord { status: PendingStatus::Posted(pending.captured), ..pending });
+    tx.put(PendingRecord { status: PendingStatus::Posted { amount: pending.captured }, ..pending });
     Ok(())
 }
 

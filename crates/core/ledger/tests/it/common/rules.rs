@@ -100,10 +100,10 @@ fn check_chains(ledger: &Ledger) {
             let Record::Pending(member) = &row.record else { panic!("no pending payment") };
             assert_eq!(member.chain, head.id);
             let same = match (member.status, head.status) {
-                (PendingStatus::Posted(_), PendingStatus::Posted(_)) => true,
+                (PendingStatus::Posted { .. }, PendingStatus::Posted { .. }) => true,
                 // A capture releases a hold that a seizure or reversal has emptied.
-                (PendingStatus::Voided, PendingStatus::Posted(_)) => member.amount.0 == 0,
-                (PendingStatus::Posted(_), PendingStatus::Voided) => head.amount.0 == 0,
+                (PendingStatus::Voided, PendingStatus::Posted { .. }) => member.amount.0 == 0,
+                (PendingStatus::Posted { .. }, PendingStatus::Voided) => head.amount.0 == 0,
                 (member, head) => member == head,
             };
             assert!(same, "a chain is settled as a whole");

@@ -132,7 +132,7 @@ impl ScenarioState {
         };
         let status = match pending.status {
             PendingStatus::Open => "open",
-            PendingStatus::Posted(amount) => return format!("posted {}", amount.0),
+            PendingStatus::Posted { amount } => return format!("posted {}", amount.0),
             PendingStatus::Voided => "voided",
             PendingStatus::Expired => "expired",
         };

@@ -61,7 +61,7 @@ fn administration() -> impl Strategy<Value = Record> {
 fn pending() -> impl Strategy<Value = Record> {
     let status = prop_oneof![
         Just(PendingStatus::Open),
-        amount().prop_map(PendingStatus::Posted),
+        amount().prop_map(|amount| PendingStatus::Posted { amount }),
         Just(PendingStatus::Voided),
         Just(PendingStatus::Expired),
     ];

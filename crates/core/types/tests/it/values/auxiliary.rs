@@ -54,7 +54,11 @@ fn pending(status: PendingStatus, members: Vec<kanjo_types::PendingId>) -> Recor
         reference: "hotel".to_owned(),
         status,
         tolerance: Amount(250),
-        captured: if let PendingStatus::Posted(all) = status { all } else { Amount(300) },
+        captured: if let PendingStatus::Posted { amount: all } = status {
+            all
+        } else {
+            Amount(300)
+        },
         fee_paid: Amount(2),
         counted: Amount(950),
         counted_ms: 1_767_225_660_000,
@@ -115,7 +119,7 @@ fn payments() -> Vec<(&'static str, Record)> {
     };
     vec![
         ("pending payment", pending(PendingStatus::Open, vec![other])),
-        ("posted payment", pending(PendingStatus::Posted(Amount(1_000)), vec![])),
+        ("posted payment", pending(PendingStatus::Posted { amount: Amount(1_000) }, vec![])),
         ("voided payment", pending(PendingStatus::Voided, vec![])),
         ("expired payment", pending(PendingStatus::Expired, vec![])),
         ("schedule", schedule(Some(Recurrence::Months(1)), retry, ScheduleStatus::Active)),

@@ -258,8 +258,9 @@ fn send(engine: &Engine, signed: &SignedTransaction) -> Result<Committed, Commit
             Ok((height, id))
         }
         Ok(outcome @ SubmitOutcome::Recorded { result, .. }) => {
-            match client.explain_duplicate(&signed.body, &outcome) {
-                Some(detail) => {
+            match client.original_of(&outcome) {
+                Some(original) => {
+                    let detail = kanjo_api::submit::duplicate_detail(result.code(), &original);
                     let error = result_error(result, "").detail(detail);
                     Err(CommitFailure { error, result: Some(result) })
                 }

@@ -38,8 +38,9 @@ public final class FailedException extends KanjoException {
   }
 
   /**
-   * Returns the id of the transaction, user or wallet that already has the external id, if the code
-   * is {@code external_id_taken} and the node could be asked. That original stands.
+   * Returns the id of the transaction, user or wallet that this one repeats, if the code is {@code
+   * external_id_taken}, {@code already_captured} or {@code payment_request_paid} and the node could
+   * be asked. That original stands.
    */
   public Optional<String> duplicateOf() {
     return Optional.ofNullable(duplicateOf);

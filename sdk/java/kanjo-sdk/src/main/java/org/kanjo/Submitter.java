@@ -45,6 +45,8 @@ import org.kanjo.types.SignedTransaction;
  * queue and share the next request. All threads are daemons.
  */
 final class Submitter implements AutoCloseable {
+  /** The results of a transaction whose order was paid before. */
+  private static final Set<String> DUPLICATES = Set.of("external_id_taken", "already_captured", "payment_request_paid");
   private static final int SENDERS = 4;
   private static final int REQUEST_BYTES_MAX = 4 << 20;
   private static final int OPEN_MAX = 65_536;
@@ -100,7 +102,7 @@ final class Submitter implements AutoCloseable {
     try {
       return new ContractReader(transport).withResults(submission.transaction, () -> await(submission));
     } catch (FailedException failure) {
-      throw failure.code().equals("external_id_taken") ? withOriginal(failure) : failure;
+      throw DUPLICATES.contains(failure.code()) ? withOriginal(failure) : failure;
     }
   }
 
