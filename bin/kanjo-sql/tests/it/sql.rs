@@ -117,7 +117,11 @@ fn kanjo_sql_prints_every_output_format() {
     // The balances reflect every payment.
     let balances = "SELECT amount FROM balances WHERE symbol = 'VSM' ORDER BY amount; SELECT 1";
     let csv = success_stdout(&ledger.sql(&["--csv", "-c", balances]));
-    assert_eq!(csv.lines().take(3).collect::<Vec<_>>(), ["amount", "0.250000", "13.500000"], "{csv}");
+    assert_eq!(
+        csv.lines().take(3).collect::<Vec<_>>(),
+        ["amount", "0.250000", "13.500000"],
+        "{csv}"
+    );
     assert!(csv.ends_with("1\n"), "{csv}");
 
     let tables = success_stdout(&ledger.sql(&["-c", "\\dt"]));
