@@ -53,6 +53,6 @@ CREATE TABLE kanjo_mirror.withheld_tables (
     relation bigint PRIMARY KEY,
     readers text[] NOT NULL,
     problem text,
-    since timestamptz NOT NULL,
+    retry_at timestamptz NOT NULL,
     since_transaction xid8 NOT NULL
 );

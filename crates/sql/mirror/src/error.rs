@@ -80,7 +80,9 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     let Some(refusal) = error.as_db_error() else {
         return error.source().map_or_else(|| error.to_string(), |it| format!("{error}: {it}"));
     };
-    let parts = [Some(refusal.message()), refusal.detail(), refusal.hint()];
+    // The detail of a violated constraint quotes a row, and every reader may see the status.
+    let detail = refusal.detail().filter(|_| !refusal.code().code().starts_with("23"));
+    let parts = [Some(refusal.message()), detail, refusal.hint()];
     let text = parts.into_iter().flatten().collect::<Vec<_>>().join("; ");
     format!("{text} (SQLSTATE {})", refusal.code().code())
 }

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 /// The condition for the tables that are behind.
 pub(super) const BEHIND: &str = "problem IS NOT NULL";
 /// The condition for those of them whose change is to be tried again.
-pub(super) const DUE: &str = "problem IS NOT NULL AND since < clock_timestamp() - interval '1 s'";
+pub(super) const DUE: &str = "problem IS NOT NULL AND retry_at < clock_timestamp()";
 /// The condition for the rewritten tables that every snapshot can see. A vacuum has no user.
 pub(super) const SAFE: &str = "problem IS NULL AND since_transaction <> pg_current_xact_id()
     AND NOT EXISTS (SELECT FROM pg_stat_activity
@@ -64,10 +64,13 @@ pub(super) fn withhold(
             database.run(&format!("REVOKE SELECT ON {table} FROM {}", quote(reader)))?;
         }
     }
+    // An attempt can fail only after it has filled a large table, and payments wait meanwhile. The
+    // pause limits attempts to about a tenth of the mirror's time.
     let upsert = "INSERT INTO kanjo_mirror.withheld_tables AS old
-        VALUES ($1, $2, $3, clock_timestamp(), pg_current_xact_id())
+        VALUES ($1, $2, $3, clock_timestamp() + greatest('1 s', 10 * (clock_timestamp() - now())),
+            pg_current_xact_id())
         ON CONFLICT (relation) DO UPDATE SET readers = old.readers || excluded.readers,
-            problem = excluded.problem, since = excluded.since";
+            problem = excluded.problem, retry_at = excluded.retry_at";
     database.execute(upsert, &[&i64::from(relation.0), &readers, &problem]).map(drop)
 }
 

@@ -229,7 +229,7 @@ fn a_hold_stays_for_the_retention_period_and_cannot_be_used_afterwards() {
 
     fixture.now_ms += RETENTION_MS;
     fixture.hold(500);
-    assert_eq!(fixture.run(again()).result, ResultCode::AlreadySettled);
+    assert_eq!(fixture.run(again()).result, ResultCode::AlreadyCaptured);
     fixture.now_ms += 1;
     fixture.hold(500);
     assert!(!fixture.has(hold));

@@ -88,7 +88,7 @@ impl Definitions {
         // A staged version takes effect with the definition that its lease publishes.
         let revision = match origin {
             RowOrigin::Staged { tag, .. } => {
-                onwards.find(|it| it.at > at && it.lease != Some(*tag))
+                onwards.find(|it| it.at >= at && it.lease != Some(*tag))
             }
             RowOrigin::Direct | RowOrigin::Confirmed | RowOrigin::Restored => onwards.next(),
         };

@@ -429,7 +429,12 @@ async fn nothing_that_blocks_a_user_table_delays_payments_or_shows_old_rows() {
         submit(&node, payments(&node, 1));
         let height = node.node.as_ref().unwrap().height();
         let status = target.wait_until("payments arrive", |it| it.has_reached(height));
-        assert!(status.problem.is_some_and(|it| it.contains(r#""public"."t""#)), "{obstacle}");
+        assert!(
+            status
+                .problem
+                .is_some_and(|it| it.contains(r#""public"."t""#) && !it.contains("(n)=(")),
+            "{obstacle}"
+        );
         assert_eq!(code(&analyst, "TABLE ledger_public.t").await, "42501", "{obstacle}");
         let count = one(&alice, "SELECT count(*) FROM other").await;
         assert_eq!(one(&target.sql, "SELECT count(*) FROM ledger_public.other").await, count);
