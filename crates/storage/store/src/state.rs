@@ -19,8 +19,8 @@
 //! - No part is older than it was when the rows were last written. An old tree of ids would let
 //!   transactions be recorded twice, and no state root would show that.
 
-use crate::disk::{RealDisk, is_data_loss, replace_durably};
-use crate::tree::{Layout, SharedCache, Tree};
+use crate::disk::{RealDisk, replace_durably};
+use crate::tree::{Layout, SharedCache, Tree, is_damage};
 use kanjo_cache::{
     Budget, Mark, Pair, Part, Read, Sink, StateStore, Storage, StoreError, has_expired,
 };
@@ -35,13 +35,14 @@ use std::{fs, io};
 /// The key of each tree's own record, below all others: [`FORMAT`], then [`Ages`].
 const OWN_KEY: &[u8] = &[0];
 /// The version of the keys and values. A store of another version is rebuilt.
-const FORMAT: u8 = 2;
+const FORMAT: u8 = 3;
 /// Small blocks and few entries between restarts make a point read cheap.
 const LAYOUT: Layout = Layout {
     runs_before_compaction: 4,
     table_bytes: 16 << 20,
     block_bytes: 2 << 10,
     restart_interval: 2,
+    has_markers: false,
 };
 const PARTS: usize = Part::ALL.len();
 /// The number of uncompacted runs from which writes are slowed down, and from which they stop.
@@ -138,18 +139,13 @@ fn remove_all(path: &Path) -> io::Result<()> {
 }
 
 fn classify(dir: &Path, error: impl Into<lsm_tree::Error>) -> StoreError {
+    let error = error.into();
     let describe = |cause: &dyn std::fmt::Display| format!("{}: {cause}", dir.display());
-    match error.into() {
-        // An error that is not the operating system's comes from decoding.
-        lsm_tree::Error::Io(error)
-            if !is_data_loss(&error)
-                && error.kind() != io::ErrorKind::InvalidInput
-                && (error.raw_os_error().is_some()
-                    || error.kind() == io::ErrorKind::Interrupted) =>
-        {
-            StoreError::unavailable(describe(&error))
+    match &error {
+        lsm_tree::Error::Io(cause) if !is_damage(&error) => {
+            StoreError::unavailable(describe(cause))
         }
-        error => StoreError::damaged(describe(&error)),
+        _ => StoreError::damaged(describe(&error)),
     }
 }
 

@@ -16,14 +16,12 @@ impl State {
     /// Runs every check that can refuse the transaction before its operations run. Returns the hash
     /// of its signers' records.
     pub(super) fn admit(
-        &mut self,
+        &self,
         block: BlockContext,
         transaction: &VerifiedTransaction,
     ) -> Result<Hash, RefusalError> {
         let prepared = transaction.prepared();
         self.check_admissible(block, transaction)?;
-        // A leader executes transactions before `begin_block` is called.
-        self.rebuild_stale_indexes();
         let author_record = self.author_record(transaction)?;
         if let Some(fingerprint) = prepared.fingerprint() {
             self.check_key_available(fingerprint, block.time_ms)?;

@@ -112,12 +112,11 @@ impl State {
         if let Record::Membership(membership) = &row.record {
             self.update_membership(membership);
         }
-        self.update_relation_index(&row.record, height);
+        self.update_relation_indexes(&row.record, placement);
         let change = self.auxiliary_mut(table).put(row, placement);
-        let old = change.replaced().map(|old| Self::derived_from(table, old));
+        let old = change.removed().map(|old| Self::derived_from(table, old));
         self.replace_derived(old, Some(new));
-        if let Change::Retired(_, retired) = &change {
-            self.relation_index.forget(retired);
+        if let Change::Retired(..) = &change {
             self.retirement_height = height;
         }
         if let Some(undo) = &mut self.undo {
@@ -126,7 +125,7 @@ impl State {
     }
 
     pub(super) fn derived_from(table: record::Table, row: &AuxiliaryRow) -> Derived {
-        (Entries::of(table, row.key, &row.record), held_by_netting(&row.record))
+        (Entries::of(table, row), held_by_netting(&row.record))
     }
 
     /// Replaces what was derived from one version of a row by what is derived from another.
@@ -183,7 +182,7 @@ impl State {
         let fees = fees.map(|(token, amount)| TokenAmount { token, amount }).collect();
         self.changes.work = 0;
         self.changes.weight = 0;
-        self.relation_index.free_retired();
+        self.free_dropped_indexes();
         self.undo.iter_mut().for_each(UndoLog::end);
         BlockEffects { leaves, supply, fees }
     }

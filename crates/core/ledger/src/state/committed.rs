@@ -3,7 +3,7 @@
 //! It offers rows by key or by range, and the derived indexes. It hides slots and partitions, and
 //! cannot change anything.
 
-use crate::state::relation_index::RelationIndex;
+use crate::state::relation_index::{KeyIndexes, RelationIndex};
 use crate::state::relations::live;
 use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
@@ -138,6 +138,19 @@ impl<'a> Committed<'a> {
 
     pub(crate) fn relation_index(self) -> &'a RelationIndex {
         &self.0.relation_index
+    }
+
+    /// Returns the rows of a user table whose latest version is above `height`, oldest first.
+    pub(crate) fn changed_above(
+        self,
+        table: RelationId,
+        height: u64,
+    ) -> impl Iterator<Item = RowKey> + 'a {
+        self.0.indexes.changed_above(table, height)
+    }
+
+    pub(crate) fn key_indexes(self) -> &'a KeyIndexes {
+        &self.0.key_indexes
     }
 
     pub(crate) fn membership(self) -> &'a Membership {

@@ -5,6 +5,7 @@
 
 use crate::state::State;
 use crate::state::indexes::{ENTRY_BYTES, Indexes};
+use crate::state::relation_index::{KEY_ENTRY_BYTES, KeyIndexes};
 use crate::state::settings::Settings;
 use crate::state::table::{PartitionHead, Placement};
 use crate::state::windows::{Remembered, Windows};
@@ -25,6 +26,7 @@ struct Head {
     /// The partitions of each table that have had rows.
     tables: Vec<Vec<(u16, PartitionHead)>>,
     indexes: kanjo_cache::Head<ENTRY_BYTES>,
+    key_indexes: kanjo_cache::Head<KEY_ENTRY_BYTES>,
 }
 
 impl State {
@@ -34,12 +36,14 @@ impl State {
         let Some(head) = storage.record_of::<Head>(Kind::LedgerHead) else { return state };
         state.tables_mut().zip(head.tables).for_each(|(table, it)| table.open_partitions(it));
         state.indexes = Indexes::new(&state.pool, head.indexes);
+        state.key_indexes = KeyIndexes::new(&state.pool, head.key_indexes);
         let keys_until_ms = state.settings.key_expiry_ms(head.time_ms);
         state.windows = Windows::new(&state.pool, head.ids_until_ms, Some(keys_until_ms));
         state.circulating = head.circulating;
         state.recovered_to(head.height, head.time_ms);
         state.rebuild_membership();
         state.rebuild_symbols();
+        state.rebuild_relation_index();
         state
     }
 
@@ -53,6 +57,7 @@ impl State {
         self.tables_mut().for_each(|table| table.shards(visit));
         self.windows.shards(visit);
         visit(&mut self.indexes.0);
+        visit(&mut self.key_indexes.0);
     }
 
     /// Adds the changes since the last durable flush to `flush`. Call it between two blocks.
@@ -65,6 +70,7 @@ impl State {
             circulating: self.circulating.clone(),
             tables: self.tables_mut().map(|table| table.heads()).collect(),
             indexes: *self.indexes.0.head(),
+            key_indexes: *self.key_indexes.0.head(),
         };
         flush.put(Kind::LedgerHead, &head);
     }
@@ -82,7 +88,6 @@ impl State {
 
     /// Notes that the rows are those after a block that was not executed here.
     pub fn recovered_to(&mut self, height: u64, time_ms: u64) {
-        self.relation_index.stale = true;
         // The store does not say when a row was last retired.
         (self.retirement_height, self.executed_height) = (height, height);
         self.time_ms = self.time_ms.max(time_ms);
@@ -93,13 +98,13 @@ impl State {
     /// must [take](State::take_leaves) the changed leaves.
     pub fn redo(&mut self, block: &Block) {
         let (height, time_ms) = (block.header.height, block.header.time_ms);
-        self.relation_index.stale = true;
         let at = |position| Location { height, position };
         block.genesis_rows.iter().for_each(|row| self.install(row, at(0), time_ms));
         for (position, entry) in (0u32..).zip(&block.entries) {
             Remembered::of(entry).inspect(|remembered| self.remember(remembered));
             entry.rows.iter().for_each(|row| self.install(row, at(position), time_ms));
         }
+        self.free_dropped_indexes();
         self.recovered_to(height, time_ms);
     }
 
@@ -107,7 +112,6 @@ impl State {
     /// whose leaf names the key `next`. Tables must come in ascending order, and the rows of a
     /// partition in slot order. The caller must [take](State::take_leaves) the leaves.
     pub fn restore(&mut self, record: &Record, at: Location, time_ms: u64, next: RowKey) {
-        self.relation_index.stale = true;
         self.place(record, record.hash(), at.into(), time_ms, Placement::Restored { next });
         self.clear_block_changes();
     }

@@ -1,14 +1,18 @@
 //! The indexes that are derived from the rows and kept in the state store: the timer queue, the
-//! open schedules and holds of each payer, the syncs that each zone waits for, and the wallets of
-//! each user in the tokens whose charter has limits per user.
+//! open schedules and holds of each payer, the syncs that each zone waits for, the rows of user
+//! tables by height and by the items that they mention, and the wallets of each user in the tokens
+//! whose charter has limits per user.
 //!
 //! # Invariants
-//! - The first four hold exactly the [entries](Entries) of the current rows.
+//! - All but the last hold exactly the [entries](Entries) of the current rows.
 //! - The last has every wallet that has a state in such a token. It may have others, because a
 //!   rollback removes no entry. A wallet's id determines its owner, so such an entry is never
 //!   wrong, and readers skip it.
 
 use crate::state::State;
+use crate::state::relations::{ITEM_TABLES, mentioned_items};
+use crate::state::rows::AuxiliaryRow;
+use crate::state::table::Row as _;
 use kanjo_cache::{Head, Kind, OrderedMap, Pool, Prefetch};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::policy::Amendments;
@@ -16,7 +20,8 @@ use kanjo_types::record::auxiliary::{
     ActionStatus, BundleStatus, PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
 };
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
-use kanjo_types::{ClientId, Hash, Operation, TokenId, UserId, WalletId};
+use kanjo_types::{ClientId, Hash, Operation, RelationId, TokenId, UserId, WalletId};
+use std::collections::BTreeSet;
 
 /// Returns `true` if the schedule can still pay.
 pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
@@ -130,6 +135,10 @@ enum Index {
     Holds,
     /// A token and a user. The row is a wallet.
     Owners,
+    /// A user table, and the height of the row's latest version.
+    Changes,
+    /// The table and id of an item that the row [mentions](mentioned_items), and the row's table.
+    Mentions,
 }
 
 /// Returns an entry. `fill` takes the place of whatever `parts` leave out.
@@ -151,10 +160,16 @@ fn inverted(key: RowKey) -> RowKey {
 
 /// The entries of one version of a row.
 #[derive(Default)]
-pub(crate) struct Entries([Option<Entry>; 2]);
+pub(crate) struct Entries([Option<Entry>; 2], BTreeSet<Entry>);
+
+/// Returns the id of an item, which is the start of its row's key.
+fn item_id(key: &RowKey) -> &[u8; 16] {
+    guaranteed(key.0.0.first_chunk(), "a key is longer than an id")
+}
 
 impl Entries {
-    pub(crate) fn of(table: Table, key: RowKey, record: &Record) -> Self {
+    pub(crate) fn of(table: Table, row: &AuxiliaryRow) -> Self {
+        let (key, record) = (row.key, &row.record);
         let due = timer_of(record)
             .map(|(due_ms, _)| entry(Index::Due, &[&due_ms.to_be_bytes(), &[table as u8]], 0, key));
         let other = match record {
@@ -167,9 +182,16 @@ impl Entries {
                 let (token, age) = (it.token.0.to_be_bytes(), (!it.created_ms).to_be_bytes());
                 Some(entry(Index::Holds, &[&it.from.0, &token, &age], 0, inverted(key)))
             }
+            Record::Row(it) => {
+                let (number, height) = (it.relation.0, row.location().height);
+                Some(entry(Index::Changes, &[&number.to_be_bytes(), &height.to_be_bytes()], 0, key))
+            }
             _ => None,
         };
-        Self([due, other])
+        let mention = |(of, item): (Table, RowKey)| {
+            entry(Index::Mentions, &[&[of as u8], item_id(&item), &[table as u8]], 0, key)
+        };
+        Self([due, other], mentioned_items(record).map(mention).collect())
     }
 }
 
@@ -182,11 +204,13 @@ impl Indexes {
     }
 
     /// Replaces the entries of a row's `old` version by those of its `new` one.
-    pub(crate) fn replace(&mut self, Entries(old): Entries, Entries(new): Entries) {
-        for (old, new) in old.into_iter().zip(new).filter(|(old, new)| old != new) {
+    pub(crate) fn replace(&mut self, old: Entries, new: Entries) {
+        for (old, new) in old.0.into_iter().zip(new.0).filter(|(old, new)| old != new) {
             old.inspect(|old| _ = self.0.remove(old));
             new.inspect(|new| _ = self.0.insert(*new, ()));
         }
+        old.1.difference(&new.1).for_each(|old| _ = self.0.remove(old));
+        new.1.difference(&old.1).for_each(|new| _ = self.0.insert(*new, ()));
     }
 
     /// Returns the entries that start with at least `from` and at most `to`.
@@ -221,6 +245,23 @@ impl Indexes {
     ) -> impl Iterator<Item = RowKey> + '_ {
         let parts = [&wallet.0[..], &token.0.to_be_bytes()];
         self.between(Index::Holds, &parts, &parts).map(|entry| inverted(key_in(entry)))
+    }
+
+    /// Returns the rows of a user table whose latest version is above `height`, oldest first.
+    pub(crate) fn changed_above(
+        &self,
+        table: RelationId,
+        height: u64,
+    ) -> impl Iterator<Item = RowKey> + '_ {
+        let (table, from) = (table.0.to_be_bytes(), height.saturating_add(1).to_be_bytes());
+        self.between(Index::Changes, &[&table, &from], &[&table]).map(key_in)
+    }
+
+    /// Returns whether a user table holds the id of the item that has this row.
+    pub(crate) fn is_mentioned(&self, (table, key): (Table, RowKey)) -> bool {
+        let parts = [&[table as u8][..], item_id(&key)];
+        ITEM_TABLES.contains(&table)
+            && self.between(Index::Mentions, &parts, &parts).next().is_some()
     }
 
     /// Returns a user's wallets that may have a state in `token`, in ascending order.

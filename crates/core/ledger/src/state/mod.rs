@@ -4,7 +4,7 @@
 //! execution or from the block log, and can roll them back.
 //!
 //! The state is in a store behind a [cache](kanjo_cache). Only the token symbols, the supply
-//! totals, the membership and the [indexes of user tables](relation_index) are always in memory.
+//! totals, the membership and the [names of relations](relation_index) are always in memory.
 
 pub(crate) mod changes;
 pub(crate) mod committed;
@@ -27,7 +27,7 @@ use crate::state::changes::BlockChanges;
 use crate::state::committed::Committed;
 use crate::state::indexes::Indexes;
 use crate::state::past::Archive;
-use crate::state::relation_index::RelationIndex;
+use crate::state::relation_index::{KeyIndexes, RelationIndex};
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::settings::Settings;
@@ -68,6 +68,7 @@ pub struct State {
     // Derived from the rows.
     membership: Arc<Membership>,
     pub(crate) indexes: Indexes,
+    key_indexes: KeyIndexes,
     relation_index: RelationIndex,
     symbols: BTreeMap<String, TokenId>,
     /// The sum of all balances and netting holdings, indexed by token number − 1.
@@ -100,6 +101,7 @@ impl State {
             states: Table::new(record::Table::WalletStates, &pool),
             auxiliary: record::Table::AUXILIARY.iter().map(|it| Table::new(*it, &pool)).collect(),
             indexes: Indexes::new(&pool, Head::default()),
+            key_indexes: KeyIndexes::new(&pool, Head::default()),
             pool,
             relation_index: RelationIndex::default(),
             symbols: BTreeMap::new(),

@@ -1,40 +1,36 @@
-//! In-memory indexes over user-defined tables: relation names, unique keys, foreign keys, the
-//! heights at which rows changed, and the items that they mention.
+//! The indexes of user-defined tables that depend on their definitions: rows by their unique and
+//! foreign keys, which are in the state store, and the relations by name and by reference, which
+//! are in memory.
 //!
 //! # Invariants
-//! - The indexes are derived from the rows. They are [stale](RelationIndex::stale) after a start,
-//!   during crash recovery and after a rollback. They are rebuilt
-//!   before the next transaction.
+//! - Execution, redo and the loading of a snapshot maintain the indexes alike, as they install
+//!   versions. A rollback restores them exactly.
 //! - A table has one index for each of its [`indexed_keys`]. It holds the latest values of all live
 //!   rows that have that key. Under a lease it can have duplicates, and a new index can lack rows
 //!   until the lease has passed [`LeaseState::Indexing`]. No rule consults it before that, because
-//!   a rebuild fills it at once.
-//! - `changes` holds exactly the rows that were written in a later block than their table's record.
+//!   a snapshot fills it at once.
+//! - No two indexes have the same id, so the entries of a dropped one can be freed gradually.
 
 use crate::state::State;
-use crate::state::committed::Committed;
-use crate::state::relations::{live, mentioned_items, possible_rows, working_rows};
-use crate::state::rows::AuxiliaryRow;
-use crate::state::table::Row as _;
+use crate::state::relations::{live, possible_rows, working_rows};
+use crate::state::table::Placement;
 use crate::work::CONSTRAINT_KEY;
+use kanjo_cache::{Head, Kind, OrderedMap, Pool, Space};
 use kanjo_expression::{WorkBudget, unique_key_within};
 use kanjo_types::hash::{self, TAG_ROW_KEY};
-use kanjo_types::invariant::narrow;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::relation::{Definition, LeaseState, RelationRecord, UniqueKey, UniqueKind};
 use kanjo_types::row::{RowRecord, Value};
-use kanjo_types::{RelationId, ResultCode, codec};
-use std::collections::btree_map::Entry;
+use kanjo_types::{Hash, RelationId, ResultCode, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A short sort key, padded and followed by its length, or the digest of a long one. Indexes only
 /// test for equality, so their size need not depend on the size of the values.
 pub(crate) type KeyBytes = [u8; 32];
-/// Rows by key.
-pub(crate) type Entries = BTreeSet<(KeyBytes, RowKey)>;
 
 /// Number of entries of dropped indexes that are freed per block.
-const FREED_PER_BLOCK_MAX: usize = 16_384;
+const FREED_PER_BLOCK_MAX: usize = 1_024;
 
 pub(crate) fn key_bytes(sort_key: &[u8]) -> KeyBytes {
     let (mut bytes, last) = match sort_key.len() {
@@ -108,49 +104,116 @@ pub(crate) fn unindexed_from(record: &RelationRecord) -> Option<RowKey> {
     }
 }
 
-/// The indexes of one table.
-#[derive(Default)]
-struct TableIndexes {
-    keys: Vec<(UniqueKey, Entries)>,
-    /// The rows by the height of their latest version.
-    changes: BTreeSet<(u64, RowKey)>,
+/// Identifies an index: its table, the version of the table's record that created it, and its place
+/// among that record's [`indexed_keys`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct IndexId([u8; ID_BYTES]);
+
+const ID_BYTES: usize = 4 + 8 + 2;
+/// The length of a stored entry: its [`Section`], an [`IndexId`], [`KeyBytes`] and a row's key.
+pub(crate) const KEY_ENTRY_BYTES: usize = 1 + ID_BYTES + 32 + 32;
+
+/// An entry of [`KeyIndexes`].
+pub(crate) type KeyEntry = [u8; KEY_ENTRY_BYTES];
+
+/// What a [`KeyEntry`] says.
+#[derive(Clone, Copy)]
+enum Section {
+    /// The index is dropped, and has entries left. These come first, so that their absence is known
+    /// without a read.
+    Dropped,
+    /// The index exists. In place of a row's key bytes, it has the [digest](digest_of) of its key.
+    Declared,
+    /// A row has these key bytes.
+    Rows,
 }
 
-/// Inserts a row version into indexes if `is_present`, and removes it otherwise.
-fn index_row(
-    indexes: &mut [(UniqueKey, Entries)],
-    definition: &Definition,
-    row: &RowRecord,
-    is_present: bool,
-) {
-    let Some(values) = &row.values else { return };
-    for (key, entries) in indexes {
-        // A row whose key cannot be computed fails validation.
-        if let Ok(Some(key)) = index_key(definition, key, values, &WorkBudget::default()) {
-            let _ = if is_present {
-                entries.insert((key, row.key))
-            } else {
-                entries.remove(&(key, row.key))
-            };
+/// Returns an entry. `fill` takes the place of whatever `parts` leave out.
+fn entry(section: Section, parts: &[&[u8]], fill: u8) -> KeyEntry {
+    let mut entry = [fill; KEY_ENTRY_BYTES];
+    let start = std::iter::once(section as u8).chain(parts.iter().copied().flatten().copied());
+    entry.iter_mut().zip(start).for_each(|(to, from)| *to = from);
+    entry
+}
+
+fn parts_of([_, rest @ ..]: &KeyEntry) -> (IndexId, KeyBytes, RowKey) {
+    let parts = rest.split_first_chunk().and_then(|(id, rest)| {
+        Some((IndexId(*id), *rest.first_chunk()?, RowKey(Hash(*rest.last_chunk()?))))
+    });
+    guaranteed(parts, "an entry has three parts")
+}
+
+/// Returns a digest that is equal for the keys of [the same index](is_same_index).
+fn digest_of(key: &UniqueKey) -> KeyBytes {
+    hash::digest_of(TAG_ROW_KEY, &(&key.columns, key.nulls_equal, &key.computed, &key.filter)).0
+}
+
+/// The rows of all user tables by their unique and foreign keys.
+pub(crate) struct KeyIndexes(pub(super) OrderedMap<KEY_ENTRY_BYTES, ()>);
+
+impl KeyIndexes {
+    pub(crate) fn new(pool: &Pool, head: Head<KEY_ENTRY_BYTES>) -> Self {
+        Self(OrderedMap::new(pool, Space::new(Kind::Indexes, 1, 0), head))
+    }
+
+    /// Returns the entries that start with `parts`.
+    fn starting<'a>(
+        &'a self,
+        section: Section,
+        parts: &[&[u8]],
+    ) -> impl Iterator<Item = &'a KeyEntry> + use<'a> {
+        self.0.range(&entry(section, parts, 0), entry(section, parts, u8::MAX)).map(|it| it.key)
+    }
+
+    /// Returns the indexes of a table, each with the digest of its key.
+    fn declared(&self, table: RelationId) -> impl Iterator<Item = (IndexId, KeyBytes)> + '_ {
+        let entries = self.starting(Section::Declared, &[&table.0.to_be_bytes()]);
+        entries.map(parts_of).map(|(id, digest, _)| (id, digest))
+    }
+
+    /// Returns a table's index for a key.
+    pub(crate) fn find(&self, table: RelationId, key: &UniqueKey) -> Option<IndexId> {
+        let wanted = digest_of(key);
+        self.declared(table).find(|(_, digest)| *digest == wanted).map(|(id, _)| id)
+    }
+
+    /// Returns the rows that have `bytes` in an index, in ascending order.
+    pub(crate) fn rows(&self, id: IndexId, bytes: KeyBytes) -> impl Iterator<Item = RowKey> + '_ {
+        self.starting(Section::Rows, &[&id.0, &bytes]).map(|entry| parts_of(entry).2)
+    }
+
+    /// Inserts an entry if `is_present`, and removes it otherwise. Returns whether that changed it.
+    pub(super) fn set(&mut self, entry: KeyEntry, is_present: bool) -> bool {
+        match is_present {
+            true => self.0.insert(entry, ()) != Some(entry),
+            false => self.0.remove(&entry).is_some(),
         }
     }
 }
 
-/// All indexes over user-defined tables.
+/// Returns the entries of a row version in some indexes of its table.
+fn entries_of(
+    indexes: &[(IndexId, UniqueKey)],
+    definition: &Definition,
+    row: Option<&RowRecord>,
+) -> Vec<KeyEntry> {
+    let entry_in = |(id, key): &(IndexId, UniqueKey)| {
+        let (row, values) = row.and_then(|row| Some((row.key, row.values.as_ref()?)))?;
+        // A row whose key cannot be computed fails validation.
+        let bytes = index_key(definition, key, values, &WorkBudget::default()).ok()??;
+        Some(entry(Section::Rows, &[&id.0, &bytes, &row.0.0], 0))
+    };
+    indexes.iter().filter_map(entry_in).collect()
+}
+
+/// The relations by their names and by their foreign keys.
 #[derive(Default)]
 pub(crate) struct RelationIndex {
-    /// Whether the indexes must be rebuilt.
-    pub stale: bool,
     /// The relations that are not dropped, by schema and name.
     pub names: BTreeMap<(String, String), RelationId>,
     /// The relations that an open lease is about to create.
     pub unpublished: BTreeSet<RelationId>,
-    tables: BTreeMap<RelationId, TableIndexes>,
     pub(crate) references: References,
-    /// The number of times that each item is [mentioned](mentioned_items), unless that is zero.
-    mentions: BTreeMap<(Table, RowKey), u64>,
-    /// Discarded indexes, which iterating frees. Freeing a large one at once would stall a block.
-    retired: Vec<Box<dyn Iterator<Item = ()> + Send + Sync>>,
 }
 
 /// Each table with each table that references it, in that order.
@@ -165,73 +228,8 @@ pub(crate) fn references_of(
 }
 
 impl RelationIndex {
-    /// Returns whether a user table holds the id of an item.
-    pub(crate) fn mentions(&self, item: (Table, RowKey)) -> bool {
-        self.mentions.contains_key(&item)
-    }
-
-    /// Counts the mentions of a record in place of those of its `old` version.
-    fn count_mentions(&mut self, old: Option<&Record>, new: &Record) {
-        mentioned_items(new).for_each(|item| *self.mentions.entry(item).or_default() += 1);
-        for item in old.into_iter().flat_map(mentioned_items) {
-            if let Entry::Occupied(mut count) = self.mentions.entry(item) {
-                *count.get_mut() -= 1;
-                if *count.get() == 0 {
-                    count.remove();
-                }
-            }
-        }
-    }
-
-    /// Removes a row that has left the state. A deleted row has neither index keys nor mentions.
-    pub(crate) fn forget(&mut self, retired: &AuxiliaryRow) {
-        if let Record::Row(row) = &retired.record
-            && let Some(table) = self.tables.get_mut(&row.relation)
-        {
-            table.changes.remove(&(retired.location().height, row.key));
-        }
-    }
-
-    /// Frees a bounded part of the discarded indexes.
-    pub(crate) fn free_retired(&mut self) {
-        for _ in 0..FREED_PER_BLOCK_MAX {
-            let Some(entries) = self.retired.last_mut() else { return };
-            if entries.next().is_none() {
-                self.retired.pop();
-            }
-        }
-    }
-
-    fn retire<T: Send + Sync + 'static>(&mut self, entries: BTreeSet<T>) {
-        if !entries.is_empty() {
-            self.retired.push(Box::new(entries.into_iter().map(drop)));
-        }
-    }
-
-    /// Returns a table's index for a key.
-    pub(crate) fn entries(&self, of: RelationId, key: &UniqueKey) -> Option<&Entries> {
-        let found = self.tables.get(&of)?.keys.iter().find(|(other, _)| is_same_index(other, key));
-        found.map(|(_, entries)| entries)
-    }
-
-    /// Returns the rows written above `height`, which must be at least that of the table's record.
-    pub(crate) fn changed_above(
-        &self,
-        of: RelationId,
-        height: u64,
-    ) -> impl Iterator<Item = RowKey> + '_ {
-        let from = (height.saturating_add(1), RowKey::MIN);
-        let table = self.tables.get(&of).into_iter();
-        table.flat_map(move |table| table.changes.range(from..)).map(|(_, key)| *key)
-    }
-
-    /// Updates the indexes for a new version of a relation.
-    fn index_relation(
-        &mut self,
-        rows: Committed<'_>,
-        old: Option<&RelationRecord>,
-        new: &RelationRecord,
-    ) {
+    /// Replaces a relation's `old` version by its `new` one.
+    fn replace(&mut self, old: Option<&RelationRecord>, new: &RelationRecord) {
         let number = new.number;
         let name_of = |record: &RelationRecord| (record.schema.clone(), record.name.clone());
         if let Some(old) = old {
@@ -245,98 +243,118 @@ impl RelationIndex {
         self.names.extend((!new.dropped).then(|| (name_of(new), number)));
         self.unpublished.remove(&number);
         self.unpublished.extend((new.dropped && new.open_lease().is_some()).then_some(number));
-        let TableIndexes { keys: before, changes } =
-            self.tables.remove(&number).unwrap_or_default();
-        self.retire(changes);
-        let wanted = indexed_keys(new);
-        let (mut keys, unwanted): (Vec<_>, Vec<_>) = before
-            .into_iter()
-            .partition(|(key, _)| wanted.iter().any(|other| is_same_index(key, other)));
-        unwanted.into_iter().for_each(|(_, entries)| self.retire(entries));
-        let Some(definition) = working_rows(new) else { return };
-        let kept = keys.len();
-        let is_new = |key: &UniqueKey| !keys.iter().any(|(other, _)| is_same_index(key, other));
-        let created: Vec<_> =
-            wanted.into_iter().filter(is_new).map(|key| (key, Entries::new())).collect();
-        keys.extend(created);
-        // A lease fills its indexes step by step. Otherwise new ones are filled at once.
-        let (from, to, filled) = match (old.and_then(unindexed_from), old.and(new.open_lease())) {
-            (Some(from), Some(_)) => (from, unindexed_from(new), &mut keys[..]),
-            (None, Some(_)) => (RowKey::MIN, None, Default::default()),
-            (_, None) => (RowKey::MIN, None, keys.get_mut(kept..).unwrap_or_default()),
-        };
-        if !filled.is_empty() {
-            let rows = rows.scan_relation(number, from);
-            for row in rows.take_while(|row| to.is_none_or(|to| row.key < to)) {
-                live(&row.record).inspect(|row| index_row(filled, definition, row, true));
-            }
-        }
-        self.tables.insert(number, TableIndexes { keys, changes: BTreeSet::new() });
-    }
-
-    /// Updates the indexes for a new version of a row, which is written at `height`.
-    fn index_version(
-        &mut self,
-        rows: Committed<'_>,
-        old: Option<&AuxiliaryRow>,
-        row: &RowRecord,
-        height: u64,
-    ) {
-        let Some((record, at)) = rows.recorded_relation(row.relation) else { return };
-        let Some((table, definition)) =
-            self.tables.get_mut(&row.relation).zip(working_rows(record))
-        else {
-            return;
-        };
-        if let Some(old) = old {
-            table.changes.remove(&(old.location().height, row.key));
-            live(&old.record)
-                .into_iter()
-                .for_each(|old| index_row(&mut table.keys, definition, old, false));
-        }
-        table.changes.extend((height > at.location().height).then_some((height, row.key)));
-        index_row(&mut table.keys, definition, row, true);
     }
 }
 
 impl State {
-    /// Updates the indexes for a record version that is about to be installed at `height`.
-    pub(crate) fn update_relation_index(&mut self, record: &Record, height: u64) {
-        if self.relation_index.stale || !matches!(record, Record::Relation(_) | Record::Row(_)) {
-            return;
+    /// Updates the indexes for a record version that is about to be installed.
+    pub(crate) fn update_relation_indexes(&mut self, record: &Record, placement: Placement) {
+        // A snapshot has one version of each row, and cannot be searched until it is complete.
+        let is_restored = matches!(placement, Placement::Restored { .. });
+        if let Record::Relation(new) = record {
+            let old = (!is_restored).then(|| self.committed().recorded_relation(new.number));
+            let old = old.flatten().map(|(old, _)| old.clone());
+            self.relation_index.replace(old.as_ref(), new);
+            let created = self.declare_indexes(new);
+            old.inspect(|old| self.fill_indexes(old, new, created));
+        } else if let Record::Row(row) = record {
+            self.index_row(row, is_restored);
         }
-        let mut index = std::mem::take(&mut self.relation_index);
-        let old = record.table_and_key().and_then(|(table, key)| self.auxiliary(table).get(&key));
-        index.count_mentions(old.map(|old| &old.record), record);
-        match record {
-            Record::Relation(new) => {
-                let old = self.committed().recorded_relation(new.number).map(|(old, _)| old);
-                index.index_relation(self.committed(), old, new);
-            }
-            Record::Row(row) => index.index_version(self.committed(), old, row, height),
-            _ => {}
-        }
-        self.relation_index = index;
     }
 
-    /// Rebuilds the indexes from the rows if they are stale.
-    pub(crate) fn rebuild_stale_indexes(&mut self) {
-        if !self.relation_index.stale {
-            return;
+    fn set_key_entry(&mut self, entry: KeyEntry, is_present: bool) {
+        if self.key_indexes.set(entry, is_present)
+            && let Some(undo) = &mut self.undo
+        {
+            undo.current().key_entries.push((entry, is_present));
         }
-        let mut index = RelationIndex::default();
-        for stored in self.auxiliary(Table::Rows).scan(RowKey::MIN) {
-            index.count_mentions(None, &stored.record);
-        }
-        for stored in self.auxiliary(Table::Relations).scan(RowKey::MIN) {
-            index.count_mentions(None, &stored.record);
-            let Some(relation) = RelationRecord::from_record(&stored.record) else { continue };
-            index.index_relation(self.committed(), None, relation);
-            if let Some(table) = index.tables.get_mut(&relation.number) {
-                let rows = self.committed().scan_relation(relation.number, RowKey::MIN);
-                let written = rows.map(|row| (row.location().height, row.key));
-                table.changes = written.filter(|(at, _)| *at > stored.location().height).collect();
+    }
+
+    /// Returns the indexes of a table's latest record.
+    fn indexes_of(&self, record: &RelationRecord) -> Vec<(IndexId, UniqueKey)> {
+        let with_id = |key| Some((self.key_indexes.find(record.number, &key)?, key));
+        indexed_keys(record).into_iter().filter_map(with_id).collect()
+    }
+
+    /// Gives a table exactly the indexes of its new record, and returns those that it has created.
+    fn declare_indexes(&mut self, record: &RelationRecord) -> Vec<(IndexId, UniqueKey)> {
+        let mut unwanted: BTreeMap<KeyBytes, IndexId> =
+            self.key_indexes.declared(record.number).map(|(id, digest)| (digest, id)).collect();
+        let mut created = Vec::new();
+        for (place, key) in (0u16..).zip(indexed_keys(record)) {
+            let digest = digest_of(&key);
+            if unwanted.remove(&digest).is_none() {
+                let (table, version) = (record.number.0, record.links.version);
+                let id = [&table.to_be_bytes()[..], &version.to_be_bytes(), &place.to_be_bytes()];
+                let declaration = entry(Section::Declared, &[&id.concat(), &digest], 0);
+                self.set_key_entry(declaration, true);
+                created.push((parts_of(&declaration).0, key));
             }
+        }
+        for (digest, id) in unwanted {
+            self.set_key_entry(entry(Section::Declared, &[&id.0, &digest], 0), false);
+            self.set_key_entry(entry(Section::Dropped, &[&id.0], 0), true);
+        }
+        created
+    }
+
+    /// Adds the rows for which the transaction that wrote the `new` record was charged. A lease
+    /// fills its indexes step by step. Without one, the `created` indexes are filled at once.
+    fn fill_indexes(
+        &mut self,
+        old: &RelationRecord,
+        new: &RelationRecord,
+        created: Vec<(IndexId, UniqueKey)>,
+    ) {
+        let (from, to, indexes) = match (unindexed_from(old), new.open_lease()) {
+            (Some(from), Some(_)) => (from, unindexed_from(new), self.indexes_of(new)),
+            (None, Some(_)) => return,
+            (_, None) => (RowKey::MIN, None, created),
+        };
+        let Some(definition) = working_rows(new).filter(|_| !indexes.is_empty()) else { return };
+        let rows = self.committed().scan_relation(new.number, from);
+        let rows = rows.take_while(|row| to.is_none_or(|to| row.key < to));
+        let entries = rows.flat_map(|row| entries_of(&indexes, definition, live(&row.record)));
+        for entry in entries.collect::<Vec<_>>() {
+            self.set_key_entry(entry, true);
+        }
+    }
+
+    /// Replaces the entries of a row's current version by those of the new one.
+    fn index_row(&mut self, row: &RowRecord, is_restored: bool) {
+        let Some((record, _)) = self.committed().recorded_relation(row.relation) else { return };
+        let indexes = self.indexes_of(record);
+        let Some(definition) = working_rows(record).filter(|_| !indexes.is_empty()) else { return };
+        let old = (!is_restored).then(|| self.committed().row_before(row.key)).flatten();
+        let old = entries_of(&indexes, definition, old.and_then(|old| live(&old.record)));
+        let new = entries_of(&indexes, definition, Some(row));
+        for entry in old.iter().filter(|entry| !new.contains(entry)) {
+            self.set_key_entry(*entry, false);
+        }
+        for entry in new.iter().filter(|entry| !old.contains(entry)) {
+            self.set_key_entry(*entry, true);
+        }
+    }
+
+    /// Frees a bounded part of the dropped indexes. Freeing a large one at once would stall a block.
+    pub(super) fn free_dropped_indexes(&mut self) {
+        let mut room = FREED_PER_BLOCK_MAX;
+        while room > 0
+            && let Some(dropped) = self.key_indexes.0.head().first
+            && dropped[0] == Section::Dropped as u8
+        {
+            let entries = self.key_indexes.starting(Section::Rows, &[&parts_of(&dropped).0.0]);
+            let freed: Vec<KeyEntry> = entries.copied().chain([dropped]).take(room).collect();
+            room -= freed.len();
+            freed.into_iter().for_each(|entry| self.set_key_entry(entry, false));
+        }
+    }
+
+    /// Rebuilds the index of relations from their records.
+    pub(super) fn rebuild_relation_index(&mut self) {
+        let mut index = RelationIndex::default();
+        for stored in self.auxiliary(Table::Relations).scan(RowKey::MIN) {
+            RelationRecord::from_record(&stored.record).inspect(|new| index.replace(None, new));
         }
         self.relation_index = index;
     }

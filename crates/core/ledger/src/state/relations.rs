@@ -35,6 +35,10 @@ pub(crate) fn live(record: &Record) -> Option<&RowRecord> {
 /// The length of the text form of an item's id.
 const ITEM_ID_LEN: usize = 36;
 
+/// The tables of the items that a user table can mention.
+pub(crate) const ITEM_TABLES: [Table; 5] =
+    [Table::PendingPayments, Table::Bundles, Table::Schedules, Table::Actions, Table::Claims];
+
 /// Returns the row of the item whose id a value is.
 fn item_of(value: &Value) -> Option<(Table, RowKey)> {
     let Value::Text(text) = value else { return None };

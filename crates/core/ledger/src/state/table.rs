@@ -213,6 +213,14 @@ impl<R> Change<R> {
             Self::Added(_) | Self::Retired(..) => None,
         }
     }
+
+    /// Returns the version that has left the table, whether it was replaced or retired.
+    pub(crate) fn removed(&self) -> Option<&R> {
+        match self {
+            Self::Replaced(old) | Self::Retired(_, old) => Some(old),
+            Self::Added(_) => None,
+        }
+    }
 }
 
 /// A table of the ledger, holding the latest version of each row.

@@ -12,6 +12,7 @@
 //!   rows.
 
 use crate::state::State;
+use crate::state::relation_index::KeyEntry;
 use crate::state::resolved::Generation;
 use crate::state::rows::{AuxiliaryRow, StateRow, TokenRow, UserRow, WalletRow};
 use crate::state::table::Change;
@@ -31,6 +32,8 @@ pub(crate) struct BlockUndo {
     pub tokens: Vec<Change<TokenRow>>,
     pub states: Vec<Change<StateRow>>,
     pub auxiliary: Vec<(Table, Change<AuxiliaryRow>)>,
+    /// The entries of the key indexes that were inserted (`true`) or removed.
+    pub key_entries: Vec<(KeyEntry, bool)>,
     pub windows: WindowsUndo,
 }
 
@@ -118,7 +121,9 @@ impl State {
         self.executed_height = self.executed_height.min(height);
         let leaves = self.take_leaves();
         let has_changed = |table| leaves.iter().any(|leaf| leaf.table == table);
-        self.relation_index.stale |= has_changed(Table::Relations) || has_changed(Table::Rows);
+        if has_changed(Table::Relations) {
+            self.rebuild_relation_index();
+        }
         if has_changed(Table::Memberships) {
             self.rebuild_membership();
         }
@@ -131,6 +136,9 @@ impl State {
 
     fn rollback_block(&mut self, block: BlockUndo, shortened: &mut Shortened) {
         let BlockUndo { time_ms, users, wallets, tokens, states, auxiliary, windows, .. } = block;
+        for (entry, was_inserted) in block.key_entries.into_iter().rev() {
+            self.key_indexes.set(entry, !was_inserted);
+        }
         for change in users.into_iter().rev() {
             note(shortened, Table::Users, &change);
             self.users.undo(change);
@@ -151,7 +159,7 @@ impl State {
         }
         for (table, change) in auxiliary.into_iter().rev() {
             note(shortened, table, &change);
-            let old = change.replaced().map(|row| Self::derived_from(table, row));
+            let old = change.removed().map(|row| Self::derived_from(table, row));
             let new = self.auxiliary_mut(table).undo(change);
             self.replace_derived(Some(Self::derived_from(table, &new)), old);
         }

@@ -59,10 +59,6 @@ impl<'a> SlotChooser<'a> {
         if !table.retires_rows() {
             return None;
         }
-        assert!(
-            !state.committed().relation_index().stale,
-            "the indexes are rebuilt before a transaction"
-        );
         let before_ms = self.time_ms.checked_sub(state.retention_ms(table))?;
         let (rows, partition) = (state.auxiliary(table), key.partition());
         let slots = sampled_slots(key, rows.rows_in(partition));
@@ -76,7 +72,7 @@ impl<'a> SlotChooser<'a> {
         let writes = &self.write_set.auxiliary;
         let mentioned = || writes.iter().flat_map(|(_, record)| mentioned_items(record)).collect();
         writes.position(&row).is_some()
-            || state.committed().relation_index().mentions(row)
+            || state.indexes.is_mentioned(row)
             || self.mentioned.get_or_init(mentioned).contains(&row)
     }
 }

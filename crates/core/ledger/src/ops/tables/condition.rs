@@ -87,8 +87,7 @@ fn has_changes_in(
     selection: &RowSelection,
 ) -> Result<bool, ResultCode> {
     let work = tx.work();
-    for (count, key) in tx.committed().relation_index().changed_above(relation, height).enumerate()
-    {
+    for (count, key) in tx.committed().changed_above(relation, height).enumerate() {
         work.charge(ROW_SCANNED)?;
         let is_selected = if selection.columns.is_empty() {
             selection.contains(&key.0.0)

@@ -11,8 +11,8 @@ use crate::ops::tables::references::{Dependent, dependents_of};
 use crate::ops::tables::write::validate_row;
 use crate::ops::tables::{Failure, check_unlocked, current_row, latest_relation};
 use crate::state::relation_index::{
-    Entries, KeyBytes, add_indexing_work, index_key, indexed_keys, is_row_key, is_same_index,
-    key_bytes, plain_key, unindexed_from,
+    KeyBytes, add_indexing_work, index_key, indexed_keys, is_row_key, is_same_index, key_bytes,
+    plain_key, unindexed_from,
 };
 use crate::state::relations::{live, working_rows};
 use crate::transaction::Transaction;
@@ -29,6 +29,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A table and its working definition.
 pub(super) type TableOf<'a> = (RelationId, &'a Definition);
+
+/// Rows by key.
+type Entries = BTreeSet<(KeyBytes, RowKey)>;
 
 /// Looks up rows as they are at the end of the transaction.
 pub(super) struct Checker<'a> {
@@ -135,7 +138,7 @@ impl<'a> Checker<'a> {
             work.check()?;
         }
         for key in keys {
-            let is_new = tx.committed().relation_index().entries(number, &key).is_none();
+            let is_new = tx.committed().key_indexes().find(number, &key).is_none();
             let mut entries = Entries::new();
             for row in rows.iter().filter(|row| is_new || writes.rows.contains_key(&row.key)) {
                 let bytes = index_key(definition, &key, values_of(row), work).ok().flatten();
@@ -174,15 +177,12 @@ impl<'a> Checker<'a> {
             .recorded_relation(relation)
             .and_then(|(of, _)| unindexed_from(of))
             .is_none();
-        let recorded =
-            tx.committed().relation_index().entries(relation, key).filter(|_| is_complete);
-        for (_, row) in recorded
-            .into_iter()
-            .flat_map(|of| of.range((bytes, RowKey::MIN)..=(bytes, RowKey::MAX)))
-        {
+        let indexes = tx.committed().key_indexes();
+        let recorded = indexes.find(relation, key).filter(|_| is_complete);
+        for row in recorded.into_iter().flat_map(|index| indexes.rows(index, bytes)) {
             tx.charge_work(ROW_SCANNED)?;
-            if Some(*row) != except && !tx.writes.relations.rows.contains_key(row) {
-                return Ok(Some(*row));
+            if Some(row) != except && !tx.writes.relations.rows.contains_key(&row) {
+                return Ok(Some(row));
             }
         }
         Ok(None)
