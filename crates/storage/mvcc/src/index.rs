@@ -1,183 +1,161 @@
-//! Secondary indexes over the rows of user tables.
+//! The definitions of secondary indexes over the rows of user tables.
 //!
-//! An entry is the sort key of a row's values, a zero byte, and the row key. Indexes belong to the
-//! partition of their table and change under its lock.
+//! An entry is the sort key of a row's values, a zero byte, and the row key.
 //!
 //! # Invariants
-//! - A complete index has an entry for every retained version of every row, and for the values that
-//!   a staged version replaces. It therefore serves every snapshot. A reader accepts an entry only
-//!   if the version that it sees has that entry.
-//! - An entry is removed with the last version that has it.
-//! - An index is maintained from its creation, so it can be filled in steps between blocks.
+//! - A definition computes a row's entry from the row alone, so it finds the entry of an old
+//!   version whatever has become of the table.
+//! - A staged version also has an entry for the values that it replaces. A reader therefore accepts
+//!   an entry only if the values that it sees have that entry.
 
 use crate::version::Version;
-use crate::version_chain::VersionChain;
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::expression::Expression;
 use kanjo_types::record::RowKey;
-use kanjo_types::relation::Definition;
-use kanjo_types::row::{Value, relation_bounds, relation_of_key, sort_key};
-use kanjo_types::{Hash, RelationId};
-use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
-use std::time::Instant;
-
-/// The number of rows that one step of building an index covers.
-const BUILD_STEP_ROWS: usize = 1_024;
-/// The memory of an entry besides its bytes.
-const ENTRY_OVERHEAD_BYTES: usize = 48;
+use kanjo_types::relation::{Column, ColumnType, Definition, Index, KEY_COLUMNS_MAX, UniqueKey};
+use kanjo_types::row::{Value, sort_key};
 
 /// The position of a row in an index.
 pub type IndexEntry = Box<[u8]>;
 
-/// What an index contains.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What an index contains. Two are equal if they have the same entries.
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub struct IndexDefinition {
-    relation: RelationId,
-    /// Each column, with its value in the rows that were written before it was added.
-    columns: Vec<(u16, Value)>,
+    key: UniqueKey,
+    /// Of the table, only the values that the key's columns have in rows that were written before
+    /// those were added.
+    added: Definition,
+    /// The declaration from whose text the key was compiled, if the table does not have its programs.
+    source: Option<Index>,
+}
+
+impl PartialEq for IndexDefinition {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.key, &self.added) == (&other.key, &other.added)
+    }
+}
+
+/// Iterates over the columns of a table's unique keys, indexes and foreign keys, as far as those
+/// cover all rows and consist only of columns.
+fn plain_keys(table: &Definition) -> impl Iterator<Item = Vec<u16>> {
+    let unique = table.unique_keys().filter(|(_, key)| key.is_plain());
+    let declared =
+        table.indexes.iter().filter(|index| index.is_plain()).map(Index::leading_columns);
+    let foreign = table.foreign_keys().map(|(_, key)| key.columns.clone());
+    let others = declared.chain(foreign).map(|it| IndexDefinition::stored_columns(table, it));
+    unique.map(|(_, key)| key.columns.clone()).chain(others)
 }
 
 impl IndexDefinition {
-    /// Describes an index over some columns of a table.
+    /// The sort key of the rows on which an expression of the key fails. It follows all others.
+    pub const UNKNOWN_KEY: [u8; 1] = [0xff];
+
+    /// Describes the index of a table's rows by the columns and programs of `key`.
     #[must_use]
-    pub fn new(relation: RelationId, table: &Definition, columns: &[u16]) -> Self {
-        let columns = columns.iter().map(|column| (*column, table.value(&[], *column).clone()));
-        Self { relation, columns: columns.collect() }
-    }
-
-    /// Returns the entry of a row. Entries sort by their values, and then by row key.
-    #[must_use]
-    pub fn entry(&self, key: RowKey, values: &[Value]) -> IndexEntry {
-        let columns = self.columns.iter();
-        let values = columns.map(|(at, added)| values.get(usize::from(*at)).unwrap_or(added));
-        [&sort_key(values)[..], &[0], &key.0.0].concat().into()
-    }
-
-    pub(crate) fn relation(&self) -> RelationId {
-        self.relation
-    }
-
-    /// Returns whether a table still has an index or constraint that this index serves.
-    pub(crate) fn is_declared_by(&self, table: &Definition) -> bool {
-        let columns: Vec<u16> = self.columns.iter().map(|(column, _)| *column).collect();
-        indexed_columns(table).any(|declared| declared == columns)
-    }
-
-    fn entries(&self, key: RowKey, version: &Version) -> impl Iterator<Item = IndexEntry> {
-        let rows = version.row().into_iter();
-        let values =
-            rows.flat_map(|row| row.values.iter().chain(row.replaced().map(|old| &old.values)));
-        values.map(move |values| self.entry(key, values))
-    }
-}
-
-/// Returns the row key with which an entry ends.
-pub(crate) fn key_of(entry: &[u8]) -> RowKey {
-    RowKey(Hash(entry.last_chunk().copied().unwrap_or_default()))
-}
-
-pub(crate) struct Index {
-    pub definition: IndexDefinition,
-    pub entries: BTreeSet<IndexEntry>,
-    /// While the index is incomplete, the first row that has not been added.
-    pub unbuilt: Option<RowKey>,
-    pub bytes: usize,
-    pub last_used: Mutex<Instant>,
-}
-
-impl Index {
-    fn add(&mut self, key: RowKey, version: &Version) {
-        for entry in self.definition.entries(key, version) {
-            let bytes = entry.len() + ENTRY_OVERHEAD_BYTES;
-            self.bytes += if self.entries.insert(entry) { bytes } else { 0 };
-        }
-    }
-
-    fn remove(&mut self, key: RowKey, dropped: &Version, chain: &VersionChain) {
-        for entry in self.definition.entries(key, dropped) {
-            let mut kept =
-                chain.versions().flat_map(|version| self.definition.entries(key, version));
-            if !kept.any(|kept| kept == entry) && self.entries.remove(&entry) {
-                self.bytes -= entry.len() + ENTRY_OVERHEAD_BYTES;
+    pub fn new(table: &Definition, key: &UniqueKey) -> Self {
+        let programs = key.computed.iter().chain(&key.filter);
+        let mut added = Definition::default();
+        for at in key.columns.iter().copied().chain(programs.flat_map(Expression::columns)) {
+            let Some(value) = table.column(at).and_then(|it| it.added.as_ref()) else { continue };
+            let width = added.columns.len().max(usize::from(at) + 1);
+            added.columns.resize(width, Column::new("", ColumnType::Text));
+            if let Some(column) = added.columns.get_mut(usize::from(at)) {
+                column.added = Some(value.clone());
             }
         }
-    }
-}
-
-/// The indexes of a partition's tables.
-#[derive(Default)]
-pub(crate) struct Indexes(BTreeMap<RelationId, Vec<Index>>);
-
-impl Indexes {
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Index> {
-        self.0.values().flatten()
+        let key = UniqueKey { kind: Default::default(), nulls_equal: true, ..key.clone() };
+        Self { key, added, source: None }
     }
 
-    pub(crate) fn get(&self, definition: &IndexDefinition) -> Option<&Index> {
-        self.0.get(&definition.relation)?.iter().find(|index| index.definition == *definition)
-    }
-
-    fn of_row(&mut self, key: RowKey) -> impl Iterator<Item = &mut Index> {
-        self.0.get_mut(&relation_of_key(key)).into_iter().flatten()
-    }
-
-    /// Indexes a new version.
-    pub(crate) fn add(&mut self, key: RowKey, version: &Version) {
-        self.of_row(key).for_each(|index| index.add(key, version));
-    }
-
-    /// Removes the entries of a version that `chain` has dropped.
-    pub(crate) fn remove(&mut self, key: RowKey, dropped: &Version, chain: &VersionChain) {
-        self.of_row(key).for_each(|index| index.remove(key, dropped, chain));
-    }
-
-    /// Creates an index if necessary, and adds the next rows to it.
-    pub(crate) fn build(
-        &mut self,
-        definition: &IndexDefinition,
-        rows: &BTreeMap<RowKey, VersionChain>,
-    ) {
-        let (first, last) = relation_bounds(definition.relation);
-        let is_new = self.get(definition).is_none();
-        let indexes = self.0.entry(definition.relation).or_default();
-        indexes.extend(is_new.then(|| Index {
-            definition: definition.clone(),
-            entries: BTreeSet::new(),
-            unbuilt: Some(first),
-            bytes: 0,
-            last_used: Mutex::new(Instant::now()),
-        }));
-        let Some(index) = indexes.iter_mut().find(|index| index.definition == *definition) else {
-            return;
+    /// Returns the columns by which an index on `columns` is sorted. Unless they are unique, a
+    /// primary key of one integer or UUID follows them. The index then serves a queue's
+    /// `WHERE state = 'new' ORDER BY id LIMIT 1` without sorting.
+    #[must_use]
+    pub fn stored_columns(table: &Definition, mut columns: Vec<u16>) -> Vec<u16> {
+        let is_short = |column: &Column| {
+            !column.is_array && (column.kind.is_integer() || column.kind == ColumnType::Uuid)
         };
-        let Some(from) = index.unbuilt else { return };
-        let mut rows = rows.range((Bound::Included(from), Bound::Included(last)));
-        for (key, chain) in rows.by_ref().take(BUILD_STEP_ROWS) {
-            chain.versions().for_each(|version| index.add(*key, version));
+        if let [key] = table.key[..]
+            && table.column(key).is_some_and(|column| column.is_visible() && is_short(column))
+            && (1..KEY_COLUMNS_MAX).contains(&columns.len())
+            && !columns.contains(&key)
+            && table.unique_over(&columns).is_none()
+        {
+            columns.push(key);
         }
-        index.unbuilt = rows.next().map(|(key, _)| *key);
-        *index.last_used.get_mut() = Instant::now();
+        columns
     }
 
-    /// Removes and returns the indexes of a table that `select` accepts, so that the caller can
-    /// free them without holding the lock.
-    pub(crate) fn take(
-        &mut self,
-        relation: RelationId,
-        select: impl Fn(&IndexDefinition) -> bool,
-    ) -> Vec<Index> {
-        let indexes = self.0.get_mut(&relation).into_iter();
+    /// Describes the index that serves searches by `columns`. Keys that begin with the same columns
+    /// share the index of the longest one.
+    #[must_use]
+    pub fn covering(table: &Definition, columns: &[u16]) -> Self {
+        let keys = plain_keys(table).chain([table.key.clone()]);
+        let longest = keys.filter(|key| key.starts_with(columns)).max_by_key(Vec::len);
+        let columns = longest.unwrap_or_else(|| columns.to_vec());
+        Self::new(table, &UniqueKey { columns, ..UniqueKey::default() })
+    }
+
+    /// Names the declaration that the key was compiled from. The index is dropped with it.
+    #[must_use]
+    pub fn declared_by(self, source: &Index) -> Self {
+        Self { source: Some(source.clone()), ..self }
+    }
+
+    /// Returns the indexes that a table has from their declaration on. Others are built when they
+    /// are first needed: that of the row key, and those whose programs the table does not have.
+    #[must_use]
+    pub fn of_table(table: &Definition) -> Vec<Self> {
+        let plain = plain_keys(table).map(|columns| Self::covering(table, &columns));
+        let plain = plain.filter(|index| index.key.columns != table.key);
+        let computed = table.unique_keys().filter(|(_, key)| !key.is_plain());
+        let mut indexes = Vec::new();
+        for index in plain.chain(computed.map(|(_, key)| Self::new(table, key))) {
+            if !indexes.contains(&index) {
+                indexes.push(index);
+            }
+        }
         indexes
-            .flat_map(|indexes| indexes.extract_if(.., |index| select(&index.definition)))
-            .collect()
     }
-}
 
-/// Iterates over the lists of columns by which a table's rows are searched: its row key, and the
-/// leading columns of its unique keys, declared indexes and foreign keys.
-pub fn indexed_columns(table: &Definition) -> impl Iterator<Item = Vec<u16>> {
-    let unique = table.unique_keys().map(|(_, key)| key.columns.clone());
-    let declared = table.indexes.iter().map(|index| index.leading_columns());
-    let foreign = table.foreign_keys().map(|(_, key)| key.columns.clone());
-    [table.key.clone()].into_iter().chain(unique).chain(declared).chain(foreign)
+    /// Returns whether an index that is not [of the table](Self::of_table) can still serve it.
+    pub(crate) fn may_serve(&self, table: &Definition) -> bool {
+        let leading =
+            table.indexes.iter().map(|it| Self::stored_columns(table, it.leading_columns()));
+        let leading = leading.chain([table.key.clone()]);
+        let mut plain = leading.filter(|columns| !columns.is_empty());
+        self.source.as_ref().is_some_and(|source| table.indexes.contains(source))
+            || plain.any(|columns| *self == Self::covering(table, &columns))
+    }
+
+    /// Returns the columns by whose values the entries are sorted, unless the key has expressions.
+    #[must_use]
+    pub fn columns(&self) -> Option<&[u16]> {
+        self.key.computed.is_empty().then_some(&self.key.columns)
+    }
+
+    /// Returns the sort key of a row, or `None` if a partial index leaves the row out. A row on
+    /// which the index's condition fails is not left out.
+    #[must_use]
+    pub fn sort_key(&self, values: &[Value]) -> Option<Vec<u8>> {
+        let plain = |columns| sort_key(self.added.values(values, columns));
+        if self.key.is_plain() {
+            return Some(plain(&self.key.columns));
+        }
+        kanjo_expression::unique_key(&self.added, &self.key, values)
+            .unwrap_or_else(|_| Some(self.columns().map_or(Self::UNKNOWN_KEY.into(), plain)))
+    }
+
+    /// Returns the entry of a row, if it has one. Entries sort by their values, and then by row key.
+    #[must_use]
+    pub fn entry(&self, key: RowKey, values: &[Value]) -> Option<IndexEntry> {
+        Some([&self.sort_key(values)?[..], &[0], &key.0.0].concat().into())
+    }
+
+    pub(crate) fn entries(&self, key: RowKey, version: Option<&Version>) -> Vec<IndexEntry> {
+        let rows = version.and_then(Version::row).into_iter();
+        let values =
+            rows.flat_map(|row| row.values.iter().chain(row.replaced().map(|old| &old.values)));
+        values.filter_map(|values| self.entry(key, values)).collect()
+    }
 }

@@ -1,26 +1,33 @@
-//! MVCC store: an in-memory, multi-version copy of a ledger's final rows, for snapshot reads.
+//! MVCC store: a copy of a ledger's final rows and of their indexes, for snapshot reads.
 //!
 //! ```text
-//!                 apply(height, rows)                          scan, get
-//!  final blocks ───────────────────────▶ [table][partition] ◀──────────── Snapshot at a height
-//!                                        key → newest version
-//!                                              └▶ older ones, as long as a snapshot can see them
+//!                 apply            flush
+//!  final blocks ────────▶ buffer ────────▶ LSM tree on disk
+//!                            ▲                   ▲
+//!                            └───── Snapshot ────┘
 //! ```
-//! One thread applies blocks in order, while readers hold [`Snapshot`]s. A reader locks one
-//! partition at a time for one batch of rows, so neither side blocks the other for long. For the
-//! largest tables, only the values are stored ([`Content`]). Their hash links remain in the block
-//! log, at the location given by [`Version::at`], and are read on demand through [`LogSource`].
-//! User tables can also be read through secondary indexes, which are built on first use.
+//! One thread applies blocks in order, while readers hold [`Snapshot`]s. The buffer is a persistent
+//! map, so a snapshot is a version of it together with a version of the tree, and neither side
+//! waits for the other. There is no journal: after a crash, the blocks since the last flush come
+//! from the node again. For the largest tables, only the values are stored ([`Content`]). Their
+//! hash links remain in the block log, at the location given by [`Version::at`], and are read on
+//! demand through [`LogSource`].
 
+mod disk;
+mod error;
 mod index;
+mod keys;
+mod layers;
 mod snapshot;
 mod source;
 mod store;
 mod version;
-mod version_chain;
+mod view;
 
-pub use index::{IndexDefinition, IndexEntry, indexed_columns};
-pub use snapshot::{IndexBatch, ScanBatch, Snapshot};
+pub use error::{SnapshotError, StoreError};
+pub use index::{IndexDefinition, IndexEntry};
+pub use snapshot::{IndexBatch, ScanBatch, ScanOptions, Snapshot};
 pub use source::{LogError, LogSource, RetirementBatch, SearchBatch};
-pub use store::{Limits, MvccStore, SnapshotError};
+pub use store::{Limits, MvccStore};
 pub use version::{Content, Version};
+pub use view::Changes;

@@ -1,17 +1,15 @@
 //! The representation of a row version in the MVCC store.
 
-use kanjo_types::codec::Sizes;
-use kanjo_types::record::{CoreTable, Record, StateExtra, Table};
+use crate::error::StoreError;
+use crate::keys::{DELETED_ROW, LIVE};
+use borsh::BorshDeserialize;
+use kanjo_types::codec;
+use kanjo_types::record::{Record, StateExtra, Table};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::row::RowRecord;
 use kanjo_types::stored::Location;
 use kanjo_types::{Access, Amount, Hash, UserId};
 use std::sync::Arc;
-
-/// The size of the reference counts of an [`Arc`].
-const ARC_BYTES: usize = 2 * size_of::<usize>();
-const USER_BYTES: usize = ARC_BYTES + size_of::<(Access, UserId)>();
-const RECORD_BYTES: usize = ARC_BYTES + size_of::<Record>();
 
 /// The content of a row. Users, wallets and wallet states can number in the millions, so they are
 /// stored without their key fields and hash links.
@@ -83,6 +81,42 @@ impl Version {
     pub fn at(&self) -> Location {
         Location { height: self.height, position: self.position }
     }
+
+    /// Returns whether this is the deletion of a row, and no lease can bring the row back.
+    pub(crate) fn is_deletion(&self) -> bool {
+        self.row().is_some_and(|row| row.values.is_none() && row.replaced().is_none())
+    }
+
+    /// Returns the stored value.
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut out = Vec::with_capacity(256);
+        let liveness = if self.is_deletion() { DELETED_ROW } else { LIVE };
+        codec::append(&(liveness, self.height, self.position, self.number, self.hash), &mut out);
+        match &self.content {
+            Content::User(user) => codec::append(&(0u8, user.as_ref()), &mut out),
+            Content::Wallet(owner) => codec::append(&(1u8, owner), &mut out),
+            Content::State(balance, extra) => {
+                codec::append(&(2u8, balance, extra.as_deref()), &mut out);
+            }
+            Content::Record(record) => codec::append(&(3u8, record.as_ref()), &mut out),
+        }
+        out
+    }
+
+    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, StoreError> {
+        let bytes = &mut bytes;
+        let (_, height, position, number, hash, tag) = <(u8, _, _, _, _, u8)>::deserialize(bytes)?;
+        let content = match tag {
+            0 => Content::User(Arc::new(BorshDeserialize::deserialize(bytes)?)),
+            1 => Content::Wallet(BorshDeserialize::deserialize(bytes)?),
+            2 => {
+                let (balance, extra) = <(_, Option<StateExtra>)>::deserialize(bytes)?;
+                Content::State(balance, extra.map(Arc::new))
+            }
+            _ => Content::Record(Arc::new(BorshDeserialize::deserialize(bytes)?)),
+        };
+        Ok(Self { height, number, position, hash, content })
+    }
 }
 
 impl Content {
@@ -90,28 +124,6 @@ impl Content {
     #[must_use]
     pub fn state(balance: Amount, extra: Option<&StateExtra>) -> Self {
         Self::State(balance.0.to_le_bytes(), extra.map(|extra| Arc::new(*extra)))
-    }
-
-    /// Estimates the memory that the content owns, in bytes.
-    pub(crate) fn heap_bytes(&self) -> usize {
-        match self {
-            Self::User(user) => match &user.0 {
-                Access::Single(_) => USER_BYTES,
-                Access::Shared { keys, .. } => USER_BYTES + size_of_val(keys.as_slice()),
-            },
-            Self::Wallet(_) | Self::State(_, None) => 0,
-            Self::State(_, Some(_)) => ARC_BYTES + size_of::<StateExtra>(),
-            Self::Record(record) => RECORD_BYTES + Sizes::of(record.as_ref()).decoded,
-        }
-    }
-
-    /// Returns the least memory that the content of a row of `table` owns, in bytes.
-    pub(crate) fn heap_bytes_min(table: Table) -> usize {
-        match table.as_core() {
-            Some(CoreTable::Users) => USER_BYTES,
-            Some(CoreTable::Wallets | CoreTable::WalletStates) => 0,
-            Some(CoreTable::Tokens) | None => RECORD_BYTES,
-        }
     }
 
     /// Returns whether this content is valid for a row of `table`.

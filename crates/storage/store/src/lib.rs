@@ -37,7 +37,7 @@ pub mod log;
 pub mod ranges;
 pub mod slots;
 pub mod state;
-mod tree;
+pub mod tree;
 
 /// A chain's identifier: the hash of its genesis.
 pub type ChainId = [u8; 32];

@@ -1,4 +1,5 @@
-//! The LSM tree (`lsm-tree`) in which the state store, and the index, keep their entries.
+//! The LSM tree (`lsm-tree`) in which the state store, the index and the SQL server keep their
+//! entries.
 //!
 //! ```text
 //! DIR/tree/     the tables, and the manifest that lists them
@@ -13,14 +14,16 @@
 //! - Filters and block indexes are read through the block cache, so memory does not grow with size.
 //! - A failed write or compaction leaves no file behind.
 
+use crate::disk::is_data_loss;
 use lsm_tree::compaction::Leveled;
 use lsm_tree::compaction::filter::{CompactionFilter, Context, Factory, ItemAccessor, Verdict};
 use lsm_tree::config::{BlockSizePolicy, PinningPolicy, RestartIntervalPolicy};
 use lsm_tree::{
-    AbstractTree as _, AnyIngestion, AnyTree, Guard as _, SeqNo, SequenceNumberCounter, Slice,
+    AbstractTree as _, AnyIngestion, AnyTree, Guard as _, SeqNo, SequenceNumberCounter,
 };
+pub use lsm_tree::{Error, Slice};
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::BufRead as _;
 use std::ops::RangeBounds;
 use std::os::unix::fs::FileExt as _;
@@ -28,14 +31,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-/// Readers ask only for the newest version of a key, so compactions keep no older one.
+/// The sequence number at which the newest version of each key is read.
 const NEWEST: SeqNo = SeqNo::MAX;
 /// The number of tables that the trees of one [`SharedCache`] keep open.
 const OPEN_TABLES_MAX: usize = 256;
 
 /// The layout of a tree's tables, and when they are merged.
 #[derive(Clone, Copy)]
-pub(crate) struct Layout {
+pub struct Layout {
     /// The number of runs that triggers a compaction.
     pub runs_before_compaction: u8,
     /// The size of the tables that a compaction writes.
@@ -44,14 +47,29 @@ pub(crate) struct Layout {
     pub block_bytes: u32,
     /// The number of entries in a block that a read may have to decode.
     pub restart_interval: u8,
+    /// Whether an empty value marks a deleted key. Unlike a tombstone, such a marker is returned
+    /// to readers, who can thus limit their work. A compaction into the last level removes it.
+    pub has_markers: bool,
+}
+
+/// Returns whether an error shows that a tree is damaged, rather than unavailable for a while.
+#[must_use]
+pub fn is_damage(error: &Error) -> bool {
+    let Error::Io(error) = error else { return true };
+    // An error that is not the operating system's comes from decoding.
+    is_data_loss(error)
+        || error.kind() == io::ErrorKind::InvalidInput
+        || error.raw_os_error().is_none() && error.kind() != io::ErrorKind::Interrupted
 }
 
 /// The cached blocks and the open files of one tree or of several.
 #[derive(Clone)]
-pub(crate) struct SharedCache(Arc<lsm_tree::Cache>, Arc<lsm_tree::DescriptorTable>);
+pub struct SharedCache(Arc<lsm_tree::Cache>, Arc<lsm_tree::DescriptorTable>);
 
 impl SharedCache {
-    pub(crate) fn new(bytes: usize) -> Self {
+    /// Creates a cache for `bytes` of blocks.
+    #[must_use]
+    pub fn new(bytes: usize) -> Self {
         let blocks = lsm_tree::Cache::with_capacity_bytes(bytes as u64);
         Self(Arc::new(blocks), Arc::new(lsm_tree::DescriptorTable::new(OPEN_TABLES_MAX)))
     }
@@ -64,12 +82,14 @@ type Fingerprint = [u8; 16];
 /// Tells a compaction whether to keep a key and its value. An error aborts the compaction.
 ///
 /// A dropped entry leaves no tombstone, so an older value of its key must fail the test too.
-pub(crate) type IsKept = Box<dyn Fn(&[u8], &[u8]) -> io::Result<bool> + Send>;
+pub type IsKept = Box<dyn Fn(&[u8], &[u8]) -> io::Result<bool> + Send>;
 
 /// The test for the compaction that is about to run. The library takes a filter only from the
 /// factory with which the tree was opened.
-#[derive(Default)]
-struct NextFilter(Mutex<Option<IsKept>>);
+struct NextFilter {
+    is_kept: Mutex<Option<IsKept>>,
+    has_markers: bool,
+}
 
 impl std::panic::RefUnwindSafe for NextFilter {}
 
@@ -78,16 +98,25 @@ impl Factory for NextFilter {
         "next filter"
     }
 
-    fn make_filter(&self, _: &Context) -> Box<dyn CompactionFilter> {
-        Box::new(Filter(self.0.lock().take().unwrap_or_else(|| Box::new(|_, _| Ok(true)))))
+    fn make_filter(&self, context: &Context) -> Box<dyn CompactionFilter> {
+        let is_kept = self.is_kept.lock().take().unwrap_or_else(|| Box::new(|_, _| Ok(true)));
+        Box::new(Filter { is_kept, removes_markers: self.has_markers && context.is_last_level })
     }
 }
 
-struct Filter(IsKept);
+struct Filter {
+    is_kept: IsKept,
+    removes_markers: bool,
+}
 
 impl CompactionFilter for Filter {
     fn filter_item(&mut self, item: ItemAccessor<'_>, _: &Context) -> lsm_tree::Result<Verdict> {
-        Ok(if (self.0)(item.key(), &item.value()?)? { Verdict::Keep } else { Verdict::Destroy })
+        let value = item.value()?;
+        Ok(match (self.is_kept)(item.key(), &value)? {
+            false => Verdict::Destroy,
+            true if self.removes_markers && value.is_empty() => Verdict::Remove,
+            true => Verdict::Keep,
+        })
     }
 }
 
@@ -140,7 +169,7 @@ fn verify(tree: &Path) -> io::Result<()> {
 }
 
 /// An LSM tree in a directory. Only one may be open there at a time.
-pub(crate) struct Tree {
+pub struct Tree {
     dir: PathBuf,
     inner: AnyTree,
     strategy: Arc<Leveled>,
@@ -151,17 +180,50 @@ pub(crate) struct Tree {
     writing: Mutex<()>,
     /// The fingerprint of each live table, by its id.
     fingerprints: Mutex<HashMap<u64, Fingerprint>>,
+    /// The sequence number at which all finished writes and compactions are seen.
+    visible: SequenceNumberCounter,
+    /// The number of open snapshots at each sequence number.
+    snapshots: Mutex<BTreeMap<SeqNo, usize>>,
+}
+
+/// A tree as it was at one time. Its files are not deleted until it is dropped.
+pub struct TreeSnapshot {
+    tree: Arc<Tree>,
+    sequence: SeqNo,
+}
+
+impl TreeSnapshot {
+    /// Returns the value of a key.
+    pub fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<Slice>> {
+        self.tree.inner.get(key, self.sequence)
+    }
+
+    /// Returns the keys and values in a range.
+    pub fn range(
+        &self,
+        range: std::ops::Range<Slice>,
+    ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<(Slice, Slice)>> + use<> {
+        self.tree.inner.range(range, self.sequence, None).map(|guard| guard.into_inner())
+    }
+}
+
+impl Drop for TreeSnapshot {
+    fn drop(&mut self) {
+        let mut snapshots = self.tree.snapshots.lock();
+        snapshots.entry(self.sequence).and_modify(|count| *count -= 1);
+        snapshots.retain(|_, count| *count > 0);
+    }
 }
 
 impl Tree {
     /// Opens and verifies the tree in `dir`, or creates it.
-    pub(crate) fn open(dir: &Path, cache: SharedCache, layout: Layout) -> lsm_tree::Result<Self> {
-        let Layout { runs_before_compaction, table_bytes, block_bytes, restart_interval } = layout;
+    pub fn open(dir: &Path, cache: SharedCache, layout: Layout) -> lsm_tree::Result<Self> {
+        let Layout { table_bytes, block_bytes, restart_interval, has_markers, .. } = layout;
         let path = dir.join("tree");
         verify(&path)?;
-        let sequence = SequenceNumberCounter::default();
-        let next_filter = Arc::new(NextFilter::default());
-        let inner = lsm_tree::Config::new(path, sequence.clone(), SequenceNumberCounter::default())
+        let (sequence, visible) = <(SequenceNumberCounter, SequenceNumberCounter)>::default();
+        let next_filter = Arc::new(NextFilter { is_kept: Mutex::default(), has_markers });
+        let inner = lsm_tree::Config::new(path, sequence.clone(), visible.clone())
             .use_cache(cache.0)
             .use_descriptor_table(Some(cache.1))
             .data_block_size_policy(BlockSizePolicy::all(block_bytes))
@@ -173,7 +235,8 @@ impl Tree {
             .with_compaction_filter_factory(Some(next_filter.clone()))
             .open()?;
         sequence.set(inner.get_highest_seqno().map_or(1, |highest| highest + 1));
-        let strategy = Leveled::default().with_l0_threshold(runs_before_compaction);
+        visible.set(sequence.get());
+        let strategy = Leveled::default().with_l0_threshold(layout.runs_before_compaction);
         let tree = Self {
             dir: dir.to_owned(),
             inner,
@@ -183,6 +246,8 @@ impl Tree {
             compacting: Mutex::default(),
             writing: Mutex::default(),
             fingerprints: Mutex::default(),
+            visible,
+            snapshots: Mutex::default(),
         };
         tree.verify_tables()?;
         Ok(tree)
@@ -247,13 +312,32 @@ impl Tree {
         }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<Slice>> {
+    /// Opens a snapshot of all finished writes.
+    ///
+    /// # Panics
+    /// Panics if a compaction is running while no other snapshot is open, because that compaction
+    /// would delete the snapshot's files.
+    pub fn snapshot(self: &Arc<Self>) -> TreeSnapshot {
+        let mut snapshots = self.snapshots.lock();
+        assert!(!snapshots.is_empty() || !self.is_compacting(), "an older snapshot is open");
+        let sequence = self.visible.get();
+        *snapshots.entry(sequence).or_default() += 1;
+        TreeSnapshot { tree: Arc::clone(self), sequence }
+    }
+
+    /// Returns the lowest sequence number at which the tree is still read.
+    fn oldest_read(&self) -> SeqNo {
+        self.snapshots.lock().keys().next().copied().unwrap_or(NEWEST)
+    }
+
+    /// Returns the value of a key.
+    pub fn get(&self, key: &[u8]) -> lsm_tree::Result<Option<Slice>> {
         self.inner.get(key, NEWEST)
     }
 
     /// Returns the keys and values in a range. Until the iterator is dropped, the files that it
     /// reads are not deleted.
-    pub(crate) fn range<K: AsRef<[u8]>, R: RangeBounds<K>>(
+    pub fn range<K: AsRef<[u8]>, R: RangeBounds<K>>(
         &self,
         range: R,
     ) -> impl DoubleEndedIterator<Item = lsm_tree::Result<(Slice, Slice)>> + use<K, R> {
@@ -261,21 +345,22 @@ impl Tree {
     }
 
     /// Returns the size of the tables, in bytes.
-    pub(crate) fn disk_bytes(&self) -> u64 {
+    pub fn disk_bytes(&self) -> u64 {
         self.inner.disk_space()
     }
 
     /// Returns the number of runs that await their first compaction.
-    pub(crate) fn uncompacted_runs(&self) -> usize {
+    pub fn uncompacted_runs(&self) -> usize {
         self.inner.l0_run_count()
     }
 
-    pub(crate) fn is_compacting(&self) -> bool {
+    /// Returns whether a compaction is running.
+    pub fn is_compacting(&self) -> bool {
         self.compacting.is_locked()
     }
 
     /// Atomically and durably adds the run that `fill` writes, in ascending order of its keys.
-    pub(crate) fn write<E>(
+    pub fn write<E>(
         &self,
         failed: impl Fn(lsm_tree::Error) -> E,
         fill: impl FnOnce(&mut AnyIngestion<'_>) -> Result<(), E>,
@@ -288,24 +373,24 @@ impl Tree {
     }
 
     /// Deletes all entries.
-    pub(crate) fn clear(&self) -> lsm_tree::Result<()> {
+    pub fn clear(&self) -> lsm_tree::Result<()> {
         if self.inner.table_count() > 0 { self.inner.drop_range::<&[u8], _>(..) } else { Ok(()) }
     }
 
     /// Runs one compaction if one is due, and returns whether it was. After an error, the tree is
     /// unchanged.
-    pub(crate) fn compact(&self, is_kept: IsKept) -> lsm_tree::Result<bool> {
+    pub fn compact(&self, is_kept: IsKept) -> lsm_tree::Result<bool> {
         self.filtering(is_kept, || {
             let before = self.inner.current_version().id();
-            self.inner.compact(self.strategy.clone(), NEWEST)?;
+            self.inner.compact(self.strategy.clone(), self.oldest_read())?;
             Ok(self.inner.current_version().id() != before)
         })
     }
 
     /// Compacts the whole tree, so that `is_kept` sees every entry. Reads and writes go on
     /// meanwhile. After an error, the tree is unchanged.
-    pub(crate) fn retain(&self, is_kept: IsKept) -> lsm_tree::Result<()> {
-        self.filtering(is_kept, || self.inner.major_compact(self.table_bytes, NEWEST))
+    pub fn retain(&self, is_kept: IsKept) -> lsm_tree::Result<()> {
+        self.filtering(is_kept, || self.inner.major_compact(self.table_bytes, self.oldest_read()))
     }
 
     /// Runs `compaction` as the only one, with `is_kept` as its filter.
@@ -315,10 +400,10 @@ impl Tree {
         compaction: impl FnOnce() -> lsm_tree::Result<T>,
     ) -> lsm_tree::Result<T> {
         self.removing_leftovers(&self.compacting, || {
-            *self.next_filter.0.lock() = Some(is_kept);
+            *self.next_filter.is_kept.lock() = Some(is_kept);
             let compacted = compaction();
             // If no tables were merged, the test is still there, and it may hold this tree.
-            *self.next_filter.0.lock() = None;
+            *self.next_filter.is_kept.lock() = None;
             compacted
         })
     }

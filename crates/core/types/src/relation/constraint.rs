@@ -264,6 +264,12 @@ impl Index {
     pub fn leading_columns(&self) -> Vec<u16> {
         self.keys.iter().map_while(|key| key.column).collect()
     }
+
+    /// Returns whether the index has every row under its columns: no predicate, no expression.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.predicate.is_none() && self.keys.iter().all(|key| key.column.is_some())
+    }
 }
 
 /// A part of an index key: a column or an expression.

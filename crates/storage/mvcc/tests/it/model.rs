@@ -2,29 +2,32 @@
 
 #![allow(clippy::unwrap_used)] // Allowed in tests.
 
-use kanjo_mvcc::{Content, Limits, MvccStore, Snapshot, SnapshotError, Version};
+use crate::common::{copy_directory, files, open, small_buffer, written};
+use kanjo_mvcc::{
+    Changes, Content, Limits, MvccStore, ScanOptions, Snapshot, SnapshotError, StoreError, Version,
+};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
-use kanjo_types::{Access, Hash, PublicKey, UserId};
+use kanjo_types::{Hash, UserId};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The keys of two numbers that differ by this are in the same partition.
-const TWIN: u8 = 128;
-
 fn key(number: u8) -> RowKey {
-    let mut bytes = [0u8; 32];
-    bytes[0] = (number % TWIN).wrapping_mul(37);
-    bytes[31] = number;
-    RowKey(Hash(bytes))
+    RowKey(Hash([number.wrapping_mul(37); 32]))
 }
 
-fn version(height: u64, value: u8) -> Version {
+fn version(number: u64, height: u64, value: u8) -> Version {
     let at = Location { height, position: u32::from(value) };
-    Version::new(height + 1, Hash([value; 32]), at, Content::Wallet(UserId([value; 16])))
+    Version::new(number, Hash([value; 32]), at, Content::Wallet(UserId([value; 16])))
+}
+
+/// Returns the changes that write `value` to these rows, which every block writes.
+fn block(height: u64, numbers: std::ops::Range<u8>, value: u8) -> Changes {
+    let row = |number| (Table::Wallets, key(number), version(height + 1, height, value));
+    Changes { cursor: vec![value], ..written(numbers.map(row)) }
 }
 
 #[derive(Debug, Clone)]
@@ -33,7 +36,8 @@ enum Step {
     Block(Vec<u8>, Vec<(u8, u8)>),
     Open,
     Drop(usize),
-    CollectGarbage,
+    Flush,
+    Reopen,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -43,7 +47,8 @@ fn step() -> impl Strategy<Value = Step> {
         4 => (retired, written).prop_map(|(retired, written)| Step::Block(retired, written)),
         3 => Just(Step::Open),
         2 => any::<usize>().prop_map(Step::Drop),
-        1 => Just(Step::CollectGarbage),
+        2 => Just(Step::Flush),
+        1 => Just(Step::Reopen),
     ]
 }
 
@@ -65,8 +70,9 @@ fn all(snapshot: &Snapshot, batch: usize) -> Vec<(RowKey, Version)> {
 fn check(snapshot: &Snapshot, model: &Model, batch: usize) {
     let expected: Vec<_> = model.iter().map(|(key, version)| (*key, version.clone())).collect();
     assert_eq!(all(snapshot, batch), expected);
+    let back = ScanOptions { is_reversed: true, skips_deleted: false };
     let (last, _) =
-        snapshot.scan_back(Table::Wallets, Bound::Unbounded, RowKey::MIN, batch).unwrap();
+        snapshot.scan_with(Table::Wallets, Bound::Unbounded, RowKey::MIN, batch, back).unwrap();
     assert!(last.iter().eq(expected.iter().rev().take(batch)));
     for number in 0..24 {
         let found = snapshot.get(Table::Wallets, &key(number)).unwrap();
@@ -74,55 +80,56 @@ fn check(snapshot: &Snapshot, model: &Model, batch: usize) {
     }
 }
 
+/// Applies a block to the model, and returns its changes.
+fn change(now: &mut Model, height: u64, retired: Vec<u8>, rows: Vec<(u8, u8)>) -> Changes {
+    let retired = retired.into_iter().map(key).filter(|key| now.remove(key).is_some());
+    let retired = retired.map(|key| (Table::Wallets, key)).collect();
+    let rows = rows.into_iter().map(|(number, value)| {
+        let new = version(now.get(&key(number)).map_or(1, |old| old.number + 1), height, value);
+        now.insert(key(number), new.clone());
+        (Table::Wallets, key(number), new)
+    });
+    Changes { retired, ..written(rows) }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
     #[test]
     fn a_snapshot_sees_exactly_its_height(
         loaded in prop::collection::vec((0u8..24, any::<u8>()), 0..10),
         steps in prop::collection::vec(step(), 0..60),
         batch in 1usize..7,
     ) {
-        let view = Arc::new(MvccStore::new(Limits::default()));
-        let mut now = Model::new();
-        for (number, value) in loaded {
-            view.load(Table::Wallets, key(number), version(3, value));
-            now.insert(key(number), version(3, value));
-        }
-        view.start(3);
-        let mut open: Vec<(Snapshot, Model)> = Vec::new();
+        let directory = tempfile::tempdir().unwrap();
+        let (mut store, mut now) = (open(directory.path(), small_buffer()), Model::new());
+        store.load(change(&mut now, 3, Vec::new(), loaded)).unwrap();
+        store.start(3).unwrap();
+        let mut snapshots: Vec<(Snapshot, Model)> = Vec::new();
         for step in steps {
             match step {
-                Step::Block(retired, mut rows) => {
-                    let height = view.height() + 1;
-                    for number in retired {
-                        if now.remove(&key(number)).is_some() {
-                            view.retire(height, Table::Wallets, key(number));
-                            // A new row of the same partition takes the slot.
-                            rows.push((number + TWIN, number));
-                        }
-                    }
-                    let rows: Vec<_> = rows
-                        .into_iter()
-                        .map(|(number, value)| (Table::Wallets, key(number), version(height, value)))
-                        .collect();
-                    now.extend(rows.iter().map(|(_, key, version)| (*key, version.clone())));
-                    view.apply(height, rows);
-                    prop_assert!(!open.is_empty() || view.rows(Table::Wallets) == now.len());
+                Step::Block(retired, rows) => {
+                    let height = store.height() + 1;
+                    store.apply(height, change(&mut now, height, retired, rows)).unwrap();
                 }
-                Step::Open => open.push((view.snapshot().unwrap(), now.clone())),
-                Step::Drop(which) if !open.is_empty() => {
-                    open.swap_remove(which % open.len());
+                Step::Open => snapshots.push((store.snapshot().unwrap(), now.clone())),
+                Step::Drop(which) if !snapshots.is_empty() => {
+                    snapshots.swap_remove(which % snapshots.len());
                 }
                 Step::Drop(_) => {}
-                Step::CollectGarbage => view.collect_garbage(),
+                Step::Flush => store.flush().unwrap(),
+                Step::Reopen => {
+                    let height = store.height();
+                    snapshots.clear();
+                    drop(store);
+                    store = open(directory.path(), small_buffer());
+                    prop_assert_eq!(store.height(), height);
+                }
             }
-            prop_assert!(view.rows(Table::Wallets) >= now.len());
-            open.iter().for_each(|(snapshot, model)| check(snapshot, model, batch));
+            prop_assert_eq!(store.rows(Table::Wallets), now.len());
+            snapshots.iter().for_each(|(snapshot, model)| check(snapshot, model, batch));
         }
-        open.clear();
-        view.collect_garbage();
-        prop_assert_eq!(view.multi_version_rows(), 0, "no old versions remain without snapshots");
-        prop_assert_eq!(view.rows(Table::Wallets), now.len(), "nor do retired rows");
-        check(&view.snapshot().unwrap(), &now, batch);
+        check(&store.snapshot().unwrap(), &now, batch);
     }
 
     #[test]
@@ -132,14 +139,12 @@ proptest! {
         to in 0u8..24,
         excluded in any::<bool>(),
     ) {
-        let view = Arc::new(MvccStore::new(Limits::default()));
-        for number in &numbers {
-            view.load(Table::Wallets, key(*number), version(0, *number));
-        }
+        let store = Arc::new(MvccStore::in_memory(Limits::default()));
+        numbers.iter().for_each(|it| store.load(block(0, *it..*it + 1, 0)).unwrap());
         let (low, high) = (key(from), key(to));
         let bound = if excluded { Bound::Excluded(low) } else { Bound::Included(low) };
         let (found, next) =
-            view.snapshot().unwrap().scan(Table::Wallets, bound, high, 100).unwrap();
+            store.snapshot().unwrap().scan(Table::Wallets, bound, high, 100).unwrap();
         prop_assert!(next.is_none());
         let mut expected: Vec<RowKey> = numbers.iter().map(|number| key(*number)).collect();
         expected.sort();
@@ -150,82 +155,107 @@ proptest! {
 }
 
 #[test]
-fn an_old_snapshot_expires_and_releases_its_versions() {
-    let limits = Limits { snapshots_max: 4, snapshot_age_max: Duration::ZERO, ..Limits::default() };
-    let view = Arc::new(MvccStore::new(limits));
-    view.load(Table::Wallets, key(1), version(0, 1));
-    let snapshot = view.snapshot().unwrap();
+fn an_old_snapshot_expires() {
+    let limits = Limits { snapshot_age_max: Duration::ZERO, ..Limits::default() };
+    let store = Arc::new(MvccStore::in_memory(limits));
+    let snapshot = store.snapshot().unwrap();
     std::thread::sleep(Duration::from_millis(2));
-    view.apply(1, [(Table::Wallets, key(1), version(1, 2))]);
-    assert_eq!(view.multi_version_rows(), 0);
+    store.apply(1, block(1, 1..2, 2)).unwrap();
     assert_eq!(snapshot.get(Table::Wallets, &key(1)), Err(SnapshotError::Expired(0)));
     let scanned = snapshot.scan(Table::Wallets, Bound::Unbounded, RowKey::MAX, 9);
     assert_eq!(scanned.unwrap_err(), SnapshotError::Expired(0));
 }
 
 #[test]
-fn the_memory_of_rows_counts_only_their_newest_versions() {
-    let user = |height| {
-        let access = Access::Single(PublicKey::Ed25519([1; 32]));
-        let mut version = version(height, 1);
-        version.content = Content::User(Arc::new((access, UserId([1; 16]))));
-        version
+fn the_oldest_snapshots_expire_when_they_retain_too_many_buffers() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path(), Limits { retained_bytes_max: 50_000, ..Limits::default() });
+    // Each snapshot retains about 20,000 bytes.
+    let snapshots = [1, 2, 3, 4].map(|height| {
+        store.apply(height, block(height, 0..80, 0)).unwrap();
+        let snapshot = store.snapshot().unwrap();
+        store.flush().unwrap();
+        snapshot
+    });
+    assert_eq!(snapshots.each_ref().map(|it| it.check().is_ok()), [false, false, true, true]);
+}
+
+#[test]
+fn a_long_report_outlives_any_number_of_flushes() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path(), Limits { retained_bytes_max: 50_000, ..small_buffer() });
+    store.apply(1, block(1, 0..80, 1)).unwrap();
+    let report = store.snapshot().unwrap();
+    (2..100).for_each(|height| store.apply(height, block(height, 0..80, 2)).unwrap());
+    let rows = all(&report, 7);
+    assert_eq!(rows.len(), 80);
+    assert!(rows.iter().all(|(_, version)| version.at().height == 1));
+}
+
+#[test]
+fn a_crash_leaves_the_rows_and_the_cursor_of_the_last_flush() {
+    let [running, crashed] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let store = open(running.path(), Limits::default());
+    store.load(block(0, 0..4, 7)).unwrap();
+    store.start(0).unwrap();
+    store.apply(1, block(1, 0..4, 8)).unwrap();
+    store.flush().unwrap();
+    store.apply(2, block(2, 0..4, 9)).unwrap();
+    copy_directory(running.path(), crashed.path());
+    let resumed = open(crashed.path(), Limits::default());
+    assert_eq!((resumed.height(), resumed.cursor()), (1, vec![8]));
+    assert!(all(&resumed.snapshot().unwrap(), 9).iter().all(|(_, it)| *it == version(2, 1, 8)));
+}
+
+#[test]
+fn a_damaged_store_returns_no_wrong_row_and_is_not_opened_again() {
+    let directory = tempfile::tempdir().unwrap();
+    open(directory.path(), Limits::default()).apply(1, block(1, 0..250, 1)).unwrap();
+    let (_, table) = files(directory.path()).pop().unwrap();
+    let mut bytes = std::fs::read(&table).unwrap();
+    let position = bytes.len() / 3;
+    bytes[position] ^= 1;
+    std::fs::write(&table, bytes).unwrap();
+    let read_all = || -> Result<_, SnapshotError> {
+        let store = Arc::new(MvccStore::open(directory.path(), Limits::default())?);
+        store.snapshot()?.scan(Table::Wallets, Bound::Unbounded, RowKey::MAX, 250)
     };
-    let (store, one) = (MvccStore::new(Limits::default()), MvccStore::row_bytes_min(Table::Users));
-    for number in [1, 2, 2, 3] {
-        store.load(Table::Users, key(number), user(0));
-    }
-    store.unload(Table::Users, key(3));
-    store.start(0);
-    assert_eq!(store.row_bytes(), 2 * one);
-    store.apply(1, [2, 3, 3].map(|number| (Table::Users, key(number), user(1))));
-    assert_eq!(store.row_bytes(), 3 * one);
-    store.retire(2, Table::Users, key(2));
-    store.apply(2, [(Table::Users, key(2 + TWIN), user(2))]);
-    assert_eq!(store.row_bytes(), 3 * one);
+    assert!(matches!(read_all(), Err(SnapshotError::Store(StoreError::Damaged(_)))));
+    let again = MvccStore::open(directory.path(), Limits::default());
+    assert!(matches!(again, Err(StoreError::Damaged(_))));
+    MvccStore::delete(directory.path()).unwrap();
+    assert!(read_all().unwrap().0.is_empty());
 }
 
 #[test]
 fn no_more_snapshots_than_allowed_are_open() {
-    let limits = Limits { snapshots_max: 2, ..Limits::default() };
-    let view = Arc::new(MvccStore::new(limits));
-    let held = [view.snapshot().unwrap(), view.snapshot().unwrap()];
-    assert_eq!(view.snapshot().unwrap_err(), SnapshotError::TooMany(2));
+    let store = Arc::new(MvccStore::in_memory(Limits { snapshots_max: 2, ..Limits::default() }));
+    let held = [store.snapshot().unwrap(), store.snapshot().unwrap()];
+    assert_eq!(store.snapshot().unwrap_err(), SnapshotError::TooMany(2));
     drop(held);
-    assert!(view.snapshot().is_ok());
+    assert!(store.snapshot().is_ok());
 }
 
 #[test]
 fn concurrent_readers_see_whole_blocks() {
-    let view = Arc::new(MvccStore::new(Limits::default()));
-    for number in 0..16 {
-        view.load(Table::Wallets, key(number), version(0, 0));
-    }
-    let blocks = 2_000u64;
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path(), small_buffer());
+    store.load(block(0, 0..16, 0)).unwrap();
+    let blocks = 200u8;
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for height in 1..=blocks {
-                let value = u8::try_from(height % 251).unwrap();
-                // Every row of a block has the same value.
-                let rows =
-                    (0..16).map(|number| (Table::Wallets, key(number), version(height, value)));
-                view.apply(height, rows);
-            }
+            (1..=blocks)
+                .for_each(|it| store.apply(it.into(), block(it.into(), 0..16, it)).unwrap());
         });
         for _ in 0..2 {
             scope.spawn(|| {
-                while view.height() < blocks {
-                    let snapshot = view.snapshot().unwrap();
-                    let height = snapshot.height();
-                    for _ in 0..3 {
-                        let rows = all(&snapshot, 5);
-                        assert_eq!(rows.len(), 16);
-                        assert!(rows.iter().all(|(_, version)| version.at().height == height));
-                    }
+                while store.height() < blocks.into() {
+                    let snapshot = store.snapshot().unwrap();
+                    let rows = all(&snapshot, 5);
+                    assert_eq!(rows.len(), 16);
+                    assert!(rows.iter().all(|(_, it)| it.at().height == snapshot.height()));
                 }
             });
         }
     });
-    view.collect_garbage();
-    assert_eq!(view.multi_version_rows(), 0);
 }

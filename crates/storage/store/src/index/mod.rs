@@ -404,6 +404,7 @@ impl Index {
             table_bytes: 64 << 20,
             block_bytes: 4 << 10,
             restart_interval: 16,
+            has_markers: false,
         };
         let tree =
             Arc::new(Tree::open(dir, SharedCache::new(cache_bytes), layout).map_err(failed)?);
