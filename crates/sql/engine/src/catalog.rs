@@ -3,6 +3,7 @@
 //! A [`Table`] is a definition. Its rows come from the snapshot of the [`Environment`] in which a
 //! plan is executed.
 
+use crate::bound::Expr;
 use kanjo_sql_types::function::Function;
 use kanjo_sql_types::{Datum, Environment, Modifier, Result, Type};
 use std::ops::Bound;
@@ -93,6 +94,8 @@ pub struct TableSchema {
     pub indexes: Vec<Index>,
     /// The definitions of the partial indexes and of those on expressions, which list no columns.
     pub computed_keys: Vec<ComputedKey>,
+    /// Whether the indexes that serve ranges also serve `IS NULL`.
+    pub finds_nulls: bool,
     /// If the table is a *log*, the columns by which its rows are stored in order. A scan of a log
     /// can keep or reverse that order whichever indexes it uses, and can use several at once. Each
     /// index has one column. The first is on the first of these, and any other that serves ranges
@@ -138,6 +141,20 @@ pub struct ComputedKey {
     pub parts: Vec<String>,
     /// The condition of a partial index.
     pub predicate: Option<String>,
+}
+
+/// What a partial [`Index`], or one on expressions, contains. `ColumnId(i)` is the table's column
+/// `i`.
+#[derive(Clone)]
+pub struct ComputedIndex {
+    /// The values by which the rows are found, as a [`KeyRange`] lists them.
+    pub keys: Vec<Expr>,
+    /// The condition that rows must meet to be found.
+    pub predicate: Option<Expr>,
+    /// Whether no two of those rows have equal keys, NULLs aside.
+    pub is_unique: bool,
+    /// Whether a scan can return the rows in the order of the keys, or in reverse.
+    pub is_ordered: bool,
 }
 
 /// A column of a table.
@@ -190,8 +207,9 @@ pub struct Index {
     pub is_ordered: bool,
 }
 
-/// The rows whose first index columns equal `prefix`, and whose next one is within the bounds. No
-/// value is NULL. Each is the kind of [`Datum`] that its column holds, but may not fit the column.
+/// The rows whose first index columns equal `prefix`, and whose next one is within the bounds. Each
+/// value is the kind of [`Datum`] that its column holds, but may not fit the column. NULL occurs
+/// only in the prefix, and only if the table [finds it](TableSchema::finds_nulls).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     /// The values of the first columns.
@@ -302,6 +320,12 @@ pub trait Table: Send + Sync {
     /// Returns whether the statement has spent as much on a log's indexes as one scan would cost.
     fn is_scan_cheaper(&self, _env: &dyn Environment) -> bool {
         false
+    }
+
+    /// Describes the index at a position of [`TableSchema::indexes`] that lists no columns, if a
+    /// scan can use it.
+    fn computed_index(&self, _position: usize, _env: &dyn Environment) -> Option<ComputedIndex> {
+        None
     }
 
     /// Starts a scan. It sees the rows as of the start of the statement.

@@ -9,6 +9,7 @@
 //!   which has equality or an order as needed, so the order of [`Datum`] applies.
 //! - Aggregates, window functions and set-returning functions occur only in their operators.
 
+mod equality;
 mod expression;
 mod node;
 mod text;

@@ -93,12 +93,13 @@ fn ranges(access: &IndexAccess, context: &mut Context<'_>) -> Result<(Vec<KeyRan
     Ok((ranges, true))
 }
 
-/// Returns the distinct values that are not NULL, in ascending order.
+/// Returns the distinct values in ascending order. NULL is last, and equals no computed value.
 fn key_values(sources: &[KeySource], context: &mut Context<'_>) -> Result<Vec<Datum>> {
     let mut values = Vec::new();
     for source in sources {
         match source {
             KeySource::Value(value) => values.push(context.evaluate(value)?),
+            KeySource::Null => {}
             KeySource::Elements(array) => values
                 .extend(context.array(array)?.iter().flat_map(|array| &array.elements).cloned()),
             KeySource::Members(index) => {
@@ -116,6 +117,7 @@ fn key_values(sources: &[KeySource], context: &mut Context<'_>) -> Result<Vec<Da
     values.retain(|value| !value.is_null());
     values.sort_unstable();
     values.dedup();
+    values.extend(sources.iter().any(|it| matches!(it, KeySource::Null)).then_some(Datum::Null));
     Ok(values)
 }
 

@@ -24,6 +24,9 @@ pub(super) struct Access {
     pub has_constant_keys: bool,
     /// How much it narrows the scan: 2 for each equality, 1 for each bound.
     pub score: usize,
+    /// Whether `IS NULL` or the predicate of a partial index narrows the scan. Those often hold for
+    /// most rows, so they decide only between uses that are otherwise equal.
+    pub narrows_somewhat: bool,
 }
 
 /// The conditions on a scan, from which those on single columns are extracted.
@@ -32,6 +35,8 @@ pub(super) struct Conditions<'a> {
     pub predicates: &'a [&'a Predicate],
     /// The scan's columns.
     pub own: ColumnSet,
+    /// Whether an index can serve `IS NULL`.
+    pub finds_nulls: bool,
 }
 
 /// Recognises a comparison of a date or time column with a value of another such type, and returns
@@ -100,6 +105,9 @@ impl Conditions<'_> {
                     comparison(operator) == Some(Comparison::Equal) && self.is_value(array);
                 is_list.then(|| KeySource::Elements((**array).clone()))?
             }
+            ExprKind::IsNull { operand, is_negated: false } => (self.finds_nulls
+                && column_of(operand) == Some(column))
+            .then_some(KeySource::Null)?,
             ExprKind::Subplan { index, args } => {
                 let is_key = matches!(args.as_slice(), [key] if column_of(key) == Some(column));
                 let free = &self.planner.subplans.get(*index)?.cache.free;
@@ -130,9 +138,9 @@ impl Conditions<'_> {
             if let Some((values, is_correlated)) =
                 choices.min_by_key(|(values, _)| !is_single(values))
             {
+                score += if matches!(values[..], [KeySource::Null]) { 0 } else { 2 };
                 path.prefix.push(values);
                 has_correlated_prefix |= is_correlated;
-                score += 2;
                 continue;
             }
             for predicate in self.on(column) {
@@ -158,9 +166,11 @@ impl Conditions<'_> {
         }
         let is_complete = path.prefix.len() == index.columns.len();
         let score = if is_complete || index.has_ranges { score } else { 0 };
+        let seeks_null = path.prefix.iter().any(|values| has_null(values));
         Access {
             path,
-            is_unique: is_complete && index.is_unique,
+            is_unique: is_complete && index.is_unique && !seeks_null,
+            narrows_somewhat: seeks_null && index.has_ranges,
             has_correlated_prefix,
             has_correlated_bound,
             has_constant_keys: false,
@@ -170,7 +180,11 @@ impl Conditions<'_> {
 }
 
 fn is_single(values: &[KeySource]) -> bool {
-    matches!(values, [KeySource::Value(_)])
+    matches!(values, [KeySource::Value(_) | KeySource::Null])
+}
+
+fn has_null(values: &[KeySource]) -> bool {
+    values.iter().any(|value| matches!(value, KeySource::Null))
 }
 
 impl Access {
@@ -192,9 +206,10 @@ impl Access {
         let mut is_total = index.is_unique && order.iter().all(|key| columns.contains(&key.column));
         let mut direction = None;
         for (position, at) in index.columns.iter().enumerate() {
-            let (column, not_null) = (*columns.get(*at)?, schema.columns.get(*at)?.not_null);
+            let (column, not_null) =
+                (*columns.get(*at)?, schema.columns.get(*at).is_some_and(|it| it.not_null));
             let values = self.path.prefix.get(position);
-            is_total &= not_null || values.is_some();
+            is_total &= not_null || values.is_some_and(|values| !has_null(values));
             if !values.is_some_and(|values| is_single(values)) {
                 let Some(key) = wanted.first() else { break };
                 let has_nulls_right = not_null || key.nulls_first == key.is_descending;
@@ -222,13 +237,12 @@ impl Planner<'_> {
     ) -> Option<Access> {
         let Node::Scan { table, columns } = node else { return None };
         let schema = table.schema();
-        let conditions =
-            Conditions { planner: self, predicates, own: columns.iter().copied().collect() };
+        let (own, finds_nulls) = (columns.iter().copied().collect(), schema.finds_nulls);
+        let conditions = Conditions { planner: self, predicates, own, finds_nulls };
         if !schema.log_order.is_empty() {
             return conditions.log_access(schema, columns, order);
         }
-        let candidates = schema.indexes.iter().enumerate().filter_map(|(position, index)| {
-            let mut access = conditions.access(position, index, columns);
+        let usable = |mut access: Access, index: &Index, columns: &[ColumnId]| {
             if index.is_ordered
                 && !order.is_empty()
                 && let Some(is_reversed) = access.direction(schema, index, columns, order)
@@ -236,8 +250,17 @@ impl Planner<'_> {
                 (access.path.is_ordered, access.path.is_reversed) = (true, is_reversed);
             }
             // Reading a whole table through a secondary index is slower than sorting it.
-            (access.score > 0 || access.path.is_ordered && (is_limited || index.is_primary))
-                .then_some(access)
+            let is_sorting = access.path.is_ordered && (is_limited || index.is_primary);
+            (access.score > 0 || access.narrows_somewhat || is_sorting).then_some(access)
+        };
+        let candidates = schema.indexes.iter().enumerate().filter_map(|(position, index)| {
+            if !index.columns.is_empty() {
+                return usable(conditions.access(position, index, columns), index, columns);
+            }
+            let computed = table.computed_index(position, self.env)?;
+            let (access, index, columns) =
+                conditions.computed_access(position, index, computed, columns)?;
+            usable(access, &index, &columns)
         });
         // Of equal candidates the last is the maximum, and earlier indexes are preferred.
         candidates.rev().max_by_key(|it| {
@@ -247,6 +270,7 @@ impl Planner<'_> {
                 it.score,
                 it.path.is_ordered,
                 it.has_correlated_prefix,
+                it.narrows_somewhat,
             )
         })
     }

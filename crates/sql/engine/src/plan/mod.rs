@@ -6,6 +6,7 @@
 //!  expression  folds constants and plans subqueries
 //!  join        orders the relations of a FROM clause greedily, and picks hash or index look-ups
 //!  access      chooses the index of a scan
+//!  computed    matches conditions with partial indexes and those on expressions
 //!  log         combines the indexes of a log
 //! ```
 //! # Invariants
@@ -18,6 +19,7 @@
 //!   that the same statements fail.
 
 mod access;
+mod computed;
 mod estimate;
 mod explain;
 mod expression;
@@ -71,19 +73,11 @@ pub fn plan(statement: Statement, env: &dyn Environment) -> Result<Plan> {
     let Statement { kind, mut query, columns, parameters, column_count, writes, .. } = statement;
     let census = rewrite::Census::of(&query)?;
     let mut planner = Planner {
-        env,
         writes,
         first_generation: column_count,
         column_count: column_count + 2 * census.cte_count(),
-        cache_count: 0,
-        folded_bytes_left: FOLDED_BYTES_MAX,
-        copies_size_left: COPIES_SIZE_MAX,
         needed: query.columns.iter().copied().collect(),
-        constants: BTreeMap::new(),
-        cte_rows: BTreeMap::new(),
-        subplans: Vec::new(),
-        writing_ctes: Vec::new(),
-        estimates: Estimates::new(),
+        ..Planner::new(env)
     };
     planner.column_count = rewrite::rewrite(&planner, &census, &mut query)?;
     let root = planner.plan(query.root, Request::default())?.operator;
@@ -211,7 +205,25 @@ impl From<Vec<Predicate>> for Request {
     }
 }
 
-impl Planner<'_> {
+impl<'a> Planner<'a> {
+    fn new(env: &'a dyn Environment) -> Self {
+        Self {
+            env,
+            writes: false,
+            first_generation: 0,
+            column_count: 0,
+            cache_count: 0,
+            folded_bytes_left: FOLDED_BYTES_MAX,
+            copies_size_left: COPIES_SIZE_MAX,
+            needed: ColumnSet::new(),
+            constants: BTreeMap::new(),
+            cte_rows: BTreeMap::new(),
+            subplans: Vec::new(),
+            writing_ctes: Vec::new(),
+            estimates: Estimates::new(),
+        }
+    }
+
     /// Returns a column whose value changes whenever the rows of a common table expression, or of
     /// its work table, do. Their readers depend on it as on an outer column, which keeps caches
     /// right.

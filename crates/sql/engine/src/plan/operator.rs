@@ -106,6 +106,8 @@ impl IndexAccess {
 /// Values of an index column, which are computed when the scan starts.
 pub(crate) enum KeySource {
     Value(Expr),
+    /// NULL, which `IS NULL` asks for.
+    Null,
     /// The elements of an array.
     Elements(Expr),
     /// The members of a subplan's set.
