@@ -3,14 +3,13 @@
 //! Statements account for their memory by estimates. So the allocator enforces a limit on the whole
 //! heap: an allocation that would exceed it fails, the process aborts, and its supervisor restarts
 //! it. A resource limit of the kernel would not do, because it also counts reserved address space
-//! such as thread stacks. The copy of the ledger's rows has a lower limit, at which SQL stops in an
-//! orderly way.
+//! such as thread stacks.
 
 use cap::Cap;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::sql::control::{self, LimitArgs};
+use kanjo_cli_kit::sql::control::LimitArgs;
 use kanjo_limits::Memory;
-use kanjo_sql_server::{Limits, RowMemory};
+use kanjo_sql_server::{Limits, StoreLimits};
 use mimalloc::MiMalloc;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::path::Path;
@@ -19,8 +18,6 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: Cap<MiMalloc> = Cap::new(MiMalloc, usize::MAX);
 
-/// The share of the heap that the rows may take, in percent. The rest is left for statements.
-const ROWS_PERCENT: usize = 75;
 /// The share of the machine's or container's memory that the heap may take, in percent. The rest is
 /// left for the allocator's overhead, stacks and code.
 const HEAP_PERCENT: usize = 75;
@@ -30,35 +27,9 @@ fn heap_mib(args: &LimitArgs) -> usize {
     (args.memory_mib() as usize).min(Memory::of_process().mib() * HEAP_PERCENT / 100)
 }
 
-fn rows_mib(args: &LimitArgs) -> usize {
-    heap_mib(args) * ROWS_PERCENT / 100
-}
-
-/// Returns the memory that the copy of the rows may take.
-pub fn row_memory(args: &LimitArgs) -> RowMemory {
-    RowMemory { bytes_max: rows_mib(args) << 20, heap_bytes: || ALLOCATOR.allocated() }
-}
-
-/// Explains that rows of `bytes` do not fit, and what they need.
-pub fn describe_shortage(args: &LimitArgs, bytes: usize) -> String {
-    let (needed, machine) = (bytes.div_ceil(1 << 20), Memory::of_process().mib());
-    let cause = format!(
-        "the ledger's rows need at least {needed} MiB of memory, and may take {} of the SQL \
-         server's {} MiB",
-        rows_mib(args),
-        heap_mib(args)
-    );
-    let heap_needed = (needed * 100).div_ceil(ROWS_PERCENT);
-    let machine_needed = (heap_needed * 100).div_ceil(HEAP_PERCENT);
-    let option = format!("Restart with --sql-memory-mib {heap_needed} or more");
-    let remedy = match machine_needed > machine {
-        true => format!(
-            "{option}, on a machine or in a container with at least {machine_needed} MiB; this one \
-             has {machine}"
-        ),
-        false => option,
-    };
-    control::out_of_memory_message(&cause, &remedy)
+/// Returns limits under which the copy of the rows leaves most of the heap to statements.
+pub fn of_store(args: &LimitArgs) -> StoreLimits {
+    StoreLimits::within(heap_mib(args) << 20)
 }
 
 /// Limits the heap, and returns SQL limits that fit into it, so that a large statement fails with

@@ -25,12 +25,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
     kanjo sql serve --node https://10.0.0.1:8480 --tls-ca ca.crt --api-key-file reports.key \\\n    \
     --data ./reports --sql 127.0.0.1:5433\n\n\
     The key needs the scope 'replicate', and 'submit' for writes.\n\
-    The server loads the node's current rows into memory, follows its final blocks, and is\n\
+    The server copies the node's current rows to --data, follows its final blocks, and is\n\
     restarted if it dies. It trusts that node. 'kanjo sql --sign-with' needs a node that was\n\
     itself started with --sql.")]
 pub struct ServeCommand {
-    /// Directory for login roles ('kanjo access') and the audit log. The first run stores the
-    /// node's genesis there, and later runs refuse any other ledger.
+    /// Directory for login roles ('kanjo access'), the audit log and the copy of the rows. The
+    /// first run stores the node's genesis there, and later runs refuse any other ledger.
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
     #[command(flatten)]

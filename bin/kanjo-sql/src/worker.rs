@@ -2,10 +2,10 @@
 //! [control socket](kanjo_cli_kit::sql::control).
 //!
 //! # Invariants
-//! - It writes only the audit log and temporary files. All rows come from the node again after a
-//!   restart.
-//! - It runs no statement before the rows are loaded. Clients wait in the listen backlog for
-//!   [`LOADING_WAIT`], and are then refused, so that they can try another server.
+//! - It writes only the audit log, temporary files and its copy of the rows. That copy can always
+//!   be made again from the node.
+//! - It runs no statement before the copy is up to date. Clients wait in the listen backlog for
+//!   [`LOADING_WAIT`], and are then refused with its progress, so that they can try another server.
 //! - It exits on any failure that it cannot recover from, and leaves the retry to its supervisor.
 //!   If a retry cannot help, it reports a [`Halt`] first.
 
@@ -14,15 +14,16 @@ use kanjo_access::handshake::Authenticator;
 use kanjo_access::tls::Tls;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::note;
-use kanjo_cli_kit::sql::control::{self, Halt, LimitArgs, WorkerConfig, WorkerEvent, WorkerStatus};
+use kanjo_cli_kit::sql::control::{self, Halt, WorkerConfig, WorkerStatus};
 use kanjo_cli_kit::sql::{anonymous_client, is_served};
 use kanjo_client::{ApiKey, Client, ClientAuth};
 use kanjo_custody::KeySource;
 use kanjo_sql_server::{
-    FollowError, Follower, Limits, RefusalServer, Role, Roles, RowMemory, Service, SqlError,
-    SqlServer,
+    FollowError, Follower, Limits, Progress, RefusalServer, Role, Roles, Service, SqlError,
+    SqlServer, StoreConfig,
 };
 use kanjo_types::{Access, ChainId, UserId};
+use parking_lot::Mutex;
 use std::fs::{File, TryLockError};
 use std::io::{self, BufReader, Read as _};
 use std::net::{Ipv4Addr, TcpListener};
@@ -32,14 +33,15 @@ use std::panic::AssertUnwindSafe;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 /// Interval at which the follower, and the lock of the audit log, are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time to wait for the lock of the audit log. The SQL process of a killed node holds it briefly.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-/// Time after the start during which clients wait for the rows to be loaded.
+/// Time after the start during which clients wait for the rows, and the interval at which the
+/// progress is logged after that.
 const LOADING_WAIT: Duration = Duration::from_secs(20);
 
 /// Runs the SQL process.
@@ -84,7 +86,7 @@ fn serve() -> CliResult {
     let control = UnixStream::from(io::stdin().as_fd().try_clone_to_owned().map_err(unsupervised)?);
     let mut reader = BufReader::new(control.try_clone().map_err(failed)?);
     let config: WorkerConfig = control::receive(&mut reader).map_err(unsupervised)?;
-    let (args, halt) = (config.limits.clone(), config.halt.clone());
+    let halt = config.halt.clone();
     let (prepared, _lock) = match Prepared::new(config) {
         Ok(prepared) => prepared,
         // The supervisor reports the error.
@@ -96,17 +98,18 @@ fn serve() -> CliResult {
     // The supervisor sends nothing more, so this returns only when its end is closed.
     let mut wait_for_supervisor = move || drop(reader.read_exact(&mut [0]));
     if let Some(halt) = halt {
-        let _server = prepared.refuse(error_for(halt))?;
+        let _server = prepared.refuse(move || error_for(&halt))?;
         wait_for_supervisor();
         return Ok(());
     }
 
     // Loading can take long, or wait for the node, and must not delay the exit.
     let (loaded, events) = channel();
-    let (gone, memory) = (loaded.clone(), limits::row_memory(&args));
-    let source = prepared.source.clone();
+    let (gone, progress) = (loaded.clone(), Arc::new(Mutex::new(Progress::default())));
+    let (source, reported) = (prepared.source.clone(), Arc::clone(&progress));
     let load = move || {
-        let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| source.load(memory)));
+        let report = |progress| *reported.lock() = progress;
+        let outcome = std::panic::catch_unwind(AssertUnwindSafe(|| source.load(&report)));
         let outcome = outcome.unwrap_or_else(|_| Err(Failure::Other(failed("loading panicked"))));
         // Sending fails only when the process is already exiting.
         let _ = loaded.send(Event::Loaded(outcome));
@@ -116,62 +119,40 @@ fn serve() -> CliResult {
         wait_for_supervisor();
         let _ = gone.send(Event::SupervisorGone);
     });
-    let event = match events.recv_timeout(LOADING_WAIT) {
-        Err(RecvTimeoutError::Timeout) => {
-            let message = "the SQL server is starting, and has not yet loaded the ledger's rows";
-            let error = SqlError::new("57P03", message).hint("Try again, or use another server.");
-            let _server = prepared.refuse(error)?;
-            events.recv().ok()
-        }
-        event => event.ok(),
-    };
-    let (follower, server) = match event {
+    let (follower, server) = match prepared.wait_for(&events, &progress)? {
         Some(Event::Loaded(Ok(loaded))) => prepared.serve(loaded)?,
         Some(Event::Loaded(Err(Failure::Follower(error)))) => {
-            return report(&control, halt_for(&args, error)?);
+            return control::send(&control, &halt_for(error)?).map_err(failed);
         }
         Some(Event::Loaded(Err(Failure::Other(error)))) => return Err(error),
         Some(Event::SupervisorGone) | None => return Ok(()),
     };
-    // Sending fails only if the supervisor is gone, which the next event says.
-    let _ = control::send(&control, &WorkerEvent::Serving);
     while follower.failure().is_none()
         && matches!(events.recv_timeout(POLL_INTERVAL), Err(RecvTimeoutError::Timeout))
     {}
-    match follower.failure().map(|error| halt_for(&args, error)).transpose() {
+    let outcome = match follower.failure().map(halt_for).transpose() {
         Ok(Some(halt)) => {
-            server.stop_with(&error_for(halt.clone()));
-            report(&control, halt)
+            server.stop_with(&error_for(&halt));
+            control::send(&control, &halt).map_err(failed)
         }
         outcome => {
             server.stop();
             outcome.map(drop)
         }
-    }
+    };
+    // The follower's thread may keep the store open until the process exits.
+    outcome.and(follower.store().flush().map_err(failed))
 }
 
 /// Returns the halt that an error causes, or fails with the error if a new process may succeed.
-fn halt_for(args: &LimitArgs, error: FollowError) -> CliResult<Halt> {
-    if let FollowError::OutOfMemory { bytes } = error {
-        return Ok(Halt::OutOfMemory(limits::describe_shortage(args, bytes)));
-    }
+fn halt_for(error: FollowError) -> CliResult<Halt> {
     let FollowError::Protocol(unsupported) = error else { return Err(failed(error)) };
-    Ok(Halt::UnsupportedProtocol(format!("SQL has stopped: {unsupported}")))
+    Ok(Halt(format!("SQL has stopped: {unsupported}")))
 }
 
-/// Returns the error that clients get: PostgreSQL's `out_of_memory` or `feature_not_supported`.
-fn error_for(halt: Halt) -> SqlError {
-    match halt {
-        Halt::OutOfMemory(message) => {
-            SqlError::new("53200", message).hint(kanjo_sql_server::MIRROR_HINT)
-        }
-        Halt::UnsupportedProtocol(message) => SqlError::new("0A000", message),
-    }
-}
-
-/// Passes a halt on to the supervisor, which logs it.
-fn report(control: &UnixStream, halt: Halt) -> CliResult {
-    control::send(control, &WorkerEvent::Halted(halt)).map_err(failed)
+/// Returns the error that clients get: PostgreSQL's `feature_not_supported`.
+fn error_for(Halt(message): &Halt) -> SqlError {
+    SqlError::new("0A000", message.clone())
 }
 
 /// The node that the server follows.
@@ -180,12 +161,13 @@ struct Source {
     node: String,
     auth: ClientAuth,
     chain: ChainId,
+    store: StoreConfig,
 }
 
 impl Source {
     /// Loads the node's rows and its genesis.
-    fn load(&self, memory: RowMemory) -> Result<Loaded, Failure> {
-        let follower = Follower::start(&self.node, &self.auth, self.chain, memory)
+    fn load(&self, report: &dyn Fn(Progress)) -> Result<Loaded, Failure> {
+        let follower = Follower::start(&self.node, &self.auth, self.chain, &self.store, report)
             .map_err(Failure::Follower)?;
         let (client, operators) = self.connect().map_err(Failure::Other)?;
         Ok(Loaded { follower, client, operators })
@@ -246,7 +228,9 @@ impl Prepared {
         }
         let listener = io::stdout().as_fd().try_clone_to_owned().map_err(failed)?.into();
         let planner = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
-        let source = Source { node: config.node, auth: config.auth, chain: config.chain };
+        let store =
+            StoreConfig { directory: config.rows, limits: limits::of_store(&config.limits) };
+        let source = Source { node: config.node, auth: config.auth, chain: config.chain, store };
         // The node's first credential may be created while this server runs.
         let anonymous = anonymous_client(&source.node, &source.auth)?;
         let authenticator = Arc::new(authenticator.open_while(move || is_served(&anonymous)));
@@ -254,8 +238,32 @@ impl Prepared {
         Ok((Self { source, listener, planner, secret, authenticator, roles, limits }, lock))
     }
 
-    /// Refuses every client with `error`, until the returned server is dropped.
-    fn refuse(&self, error: SqlError) -> CliResult<RefusalServer> {
+    /// Waits for the next event. If that takes long, it tells clients and the log the progress.
+    fn wait_for(
+        &self,
+        events: &Receiver<Event>,
+        progress: &Arc<Mutex<Progress>>,
+    ) -> CliResult<Option<Event>> {
+        let progress = Arc::clone(progress);
+        let describe = move || format!("the SQL server is starting: {}", progress.lock());
+        let mut server = None;
+        loop {
+            match events.recv_timeout(LOADING_WAIT) {
+                Err(RecvTimeoutError::Timeout) => note(&format!("note: {}", describe())),
+                event => return Ok(event.ok()),
+            }
+            if server.is_none() {
+                let (describe, hint) = (describe.clone(), "Try again, or use another server.");
+                server = Some(self.refuse(move || SqlError::new("57P03", describe()).hint(hint))?);
+            }
+        }
+    }
+
+    /// Refuses every client with the result of `error`, until the returned server is dropped.
+    fn refuse(
+        &self,
+        error: impl Fn() -> SqlError + Clone + Send + Sync + 'static,
+    ) -> CliResult<RefusalServer> {
         let listener = self.listener.try_clone().map_err(failed)?;
         let planner = self.planner.try_clone().map_err(failed)?;
         let authenticator = Arc::clone(&self.authenticator);

@@ -1,8 +1,7 @@
 //! The SQL server is a process of its own: no statement can touch the node, the server is restarted
-//! when it dies unless the rows do not fit into its memory, and it ends with its parent.
+//! when it dies, it keeps its rows on disk, and it ends with its parent.
 
 use crate::common::{Harness, RunningProcess, balance, is_alive, program, signal, wait};
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::Value;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -134,106 +133,52 @@ fn running_out_of_memory_fails_the_statement_or_at_worst_restarts_sql() {
     node.stop();
 }
 
-/// Waits until the log says that SQL has stopped, which it must say once. Checks that a client
-/// gets the same message, and returns it.
-fn stop_message(ledger: &Ledger, url: &str) -> String {
-    wait("SQL has stopped", || ledger.log().contains("are not affected.\n"));
-    let refused = String::from_utf8(sql(url, "SELECT 1").stderr).unwrap();
-    let log = ledger.log();
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("SQL has stopped")).collect();
-    assert_eq!(lines.len(), 1, "{log}");
-    let message = lines[0].strip_prefix("error: ").unwrap();
-    assert!(refused.contains(&format!("53200: {message}")), "{refused}");
-    assert!(refused.contains("kanjo mirror"), "{refused}");
-    message.to_owned()
-}
-
 #[test]
-fn sql_stops_with_its_reason_when_the_rows_do_not_fit_and_the_node_runs_on() {
+fn the_rows_may_exceed_the_memory_and_outlast_a_kill() {
     let ledger = Ledger::create();
-    // The node's cache is smaller than the rows, so the SQL server loads them from its disk.
-    let start = |mib| {
-        let options = ["--sql-role", "operator=operator", "--cache-mib", "16"];
-        let options = [&options[..], &["--sql-memory-mib", mib]].concat();
+    // The node's cache is smaller than the rows too, so a copy reads them from its disk.
+    let start = || {
+        let limits = ["--cache-mib", "16", "--sql-memory-mib", "64"];
+        let options = [&limits[..], &["--sql-role", "operator=operator"]].concat();
         let node = RunningProcess::start(ledger.node_command(&options));
-        (announced(&node, "api"), announced(&node, "sql"), node)
+        (announced(&node, "sql"), node)
     };
     let as_operator = |url: &str, statements: &str| {
         let mut command = Command::new(program());
         command.args(["sql", "--csv", "-U", "operator", "--url", url, "-c", statements]);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        command.spawn().unwrap()
+        let output = command.stdin(Stdio::null()).output().unwrap();
+        assert!(output.status.success(), "{output:?}\n{}", ledger.log());
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let check = |url: &str| {
+        let total = as_operator(url, "SELECT sum(length(body)) AS bytes FROM notes");
+        assert_eq!(total, "bytes\n72000000\n");
     };
 
-    // The ledger outgrows the limit, by 0.6 MB at a time.
-    let (api, url, node) = start("64");
-    let idle = as_operator(&url, "SELECT pg_sleep(59); SELECT pg_sleep(59); SELECT pg_sleep(59)");
+    let (url, node) = start();
     let insert = |batch| {
         format!(
             "INSERT INTO notes SELECT {batch}0 + g, repeat('a', 60000) FROM generate_series(0, 9) g;"
         )
     };
-    let script = "CREATE TABLE notes (id integer PRIMARY KEY, body text);".to_owned()
-        + &(1..100).map(insert).collect::<String>();
-    let writer = as_operator(&url, &script).wait_with_output().unwrap();
-    assert!(ledger.log().contains("SQL will stop when"), "{writer:?}");
-    let message = stop_message(&ledger, &url);
-    assert!(message.contains("may take 48 of the SQL server's 64 MiB"), "{message}");
-    let signed = ["sql", "--sign-with", "operator", "--yes", "-c", "DROP TABLE notes"];
-    let over_http = ledger.harness.command_to(&api, &signed).output().unwrap();
-    assert!(format!("{over_http:?}").contains("53200"), "{over_http:?}");
-    ledger.harness.pay_at(&api, "1");
+    as_operator(&url, "CREATE TABLE notes (id integer PRIMARY KEY, body text)");
+    as_operator(&url, &(1..=120).map(insert).collect::<String>());
+    check(&url);
     assert!(!ledger.log().contains("restarting"), "{}", ledger.log());
-    let ended = idle.wait_with_output().unwrap();
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("53200: SQL has stopped"), "{ended:?}");
-    node.stop();
-
-    // A higher limit helps, unless the machine is too small for it.
-    let (_, url, node) = start("128");
-    let check = "SELECT count(*) > 500 AND min(length(body)) = 60000 AS is_loaded FROM notes";
-    let loaded = as_operator(&url, check).wait_with_output().unwrap();
-    assert_eq!(String::from_utf8_lossy(&loaded.stdout), "is_loaded\nt\n", "{loaded:?}");
-    assert_eq!(query(&url, ALICE_HAS), "2");
-    let pid = Pid::from_raw(node.pid().try_into().unwrap());
-    prlimit(pid, Resource::Rss, Rlimit { current: Some(80 << 20), maximum: Some(80 << 20) })
-        .unwrap();
+    // The server deletes this file with its directory if it has to copy the rows again.
+    let witness = ledger.dir.path().join("ledger/sql-rows/witness");
+    std::fs::write(&witness, "").unwrap();
     kill_worker_of(&node);
-    let message = stop_message(&ledger, &url);
-    assert!(
-        message.contains("server's 60 MiB") && message.contains("this one has 80"),
-        "{message}"
-    );
-    assert_eq!(ledger.log().matches("restarting").count(), 1, "{}", ledger.log());
+    check(&url);
     node.stop();
-}
+    assert!(witness.exists());
 
-#[test]
-fn a_server_that_is_killed_whenever_it_loads_is_not_restarted_for_ever() {
-    let ledger = Ledger::create();
-    let node = RunningProcess::start(ledger.command(&["node", "--stop-with-stdin"]));
-    let mut command = ledger.serve_command(&announced(&node, "api"));
-    command.stderr(File::options().append(true).open(ledger.dir.path().join("log")).unwrap());
-    let server = RunningProcess::start(command);
-    let url = announced(&server, "sql");
-    assert_eq!(query(&url, ALICE_HAS), "1");
-
-    // Loading does not end while the node hangs.
-    signal("-STOP", node.pid());
-    let is_loading = |pid| {
-        let threads =
-            std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-        let mut names = threads.flat_map(|it| std::fs::read_to_string(it.path().join("comm")));
-        is_alive(pid) && names.any(|name| name.trim() == "kanjo-loader")
-    };
-    kill_worker_of(&server);
-    for _ in 0..3 {
-        wait("it loads", || children_of(&server).into_iter().any(is_loading));
-        kill_worker_of(&server);
-    }
-    signal("-CONT", node.pid());
-    let message = stop_message(&ledger, &url);
-    assert!(message.contains("killed 3 times while loading"), "{message}");
-    server.stop();
+    std::fs::write(witness.with_file_name("damaged"), "").unwrap();
+    let (url, node) = start();
+    wait("the rows are copied", || sql(&url, "SELECT 1").status.success());
+    check(&url);
+    assert!(ledger.log().contains("copies the ledger's rows again"), "{}", ledger.log());
+    assert!(!witness.exists() && !ledger.log().contains("restarting"), "{}", ledger.log());
     node.stop();
 }
 
@@ -260,7 +205,10 @@ fn a_server_that_loads_for_long_refuses_clients_until_it_is_ready() {
     kill_worker_of(&server);
     let refused = ask();
     signal("-CONT", node.pid());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("is starting"), "{refused:?}");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("starting: it is waiting for its node"),
+        "{refused:?}"
+    );
     let worker = worker_of(&server);
     wait("it serves", || ask().stdout == b"1\n");
     assert_eq!(worker_of(&server), worker);

@@ -15,6 +15,12 @@ impl Client {
         self
     }
 
+    /// Returns the timeline of the responses so far, or `None` before the first.
+    #[must_use]
+    pub fn timeline(&self) -> Option<u64> {
+        self.transport.timeline()
+    }
+
     /// Fetches the newest final block's height and hash. All later reads of this client reflect at
     /// least that block, even after a restart of the node or a failover to another one.
     ///

@@ -303,6 +303,10 @@ impl Transport {
         seen.height = seen.height.max(height);
     }
 
+    pub(crate) fn timeline(&self) -> Option<u64> {
+        self.seen.lock().timeline
+    }
+
     /// Returns the timeline of a response, and remembers the first one.
     fn note_timeline(&self, response: &Response<Body>) -> Option<u64> {
         let timeline = response.headers().get(TIMELINE_HEADER)?.to_str().ok()?.parse().ok()?;

@@ -1,6 +1,6 @@
 //! SQL errors, and their derivation from the errors of the store and the log.
 
-use kanjo_mvcc::{LogError, SnapshotError};
+use kanjo_mvcc::{LogError, SnapshotError, StoreError};
 pub(crate) use kanjo_sql_types::{Result, SqlError, code};
 
 /// The hint for a statement that exceeds a limit on memory, time or rows.
@@ -14,12 +14,22 @@ pub(crate) trait IntoSqlError {
 
 impl IntoSqlError for SnapshotError {
     fn into_sql_error(self) -> SqlError {
-        let error = |code| SqlError::new(code, self.to_string());
+        let message = self.to_string();
+        let error = |code| SqlError::new(code, message);
         match self {
             Self::TooMany(_) => error(code::TOO_MANY_CONNECTIONS),
-            Self::IndexMemory(_) => error(code::OUT_OF_MEMORY).hint(MIRROR_HINT),
+            Self::Store(cause) => cause.into_sql_error(),
             Self::Expired(_) => error(code::SNAPSHOT_TOO_OLD).hint(MIRROR_HINT),
         }
+    }
+}
+
+impl IntoSqlError for StoreError {
+    fn into_sql_error(self) -> SqlError {
+        SqlError::new(code::IO, self.to_string()).hint(match self {
+            Self::Damaged(_) => "the server restarts and copies the rows again; try again then",
+            Self::Unavailable(_) => "check the disk of the server's data directory",
+        })
     }
 }
 

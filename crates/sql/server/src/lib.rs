@@ -35,7 +35,8 @@ pub mod temporal;
 pub mod values;
 
 pub use error::MIRROR_HINT;
-pub use follower::{FollowError, Follower, RowMemory};
+pub use follower::{FollowError, Follower, Progress, StoreConfig};
+pub use kanjo_mvcc::Limits as StoreLimits;
 pub use kanjo_sql_types::SqlError;
 pub use limits::Limits;
 pub use proofs::{Range, Recheck, RecheckError, RecheckResult, Rows};

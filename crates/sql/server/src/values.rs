@@ -299,9 +299,7 @@ pub(crate) fn table_schema(relation: &Relation, catalog: &Catalog) -> TableSchem
             Some(kanjo_sql_types::text::quote_identifier(&definition.column(key.column?)?.name))
         })
     };
-    let computed = definition.indexes.iter().filter(|index| {
-        index.predicate.is_some() || index.leading_columns().len() < index.keys.len()
-    });
+    let computed = definition.indexes.iter().filter(|index| !index.is_plain());
     let computed_key = |index: &kanjo_types::relation::Index| engine::ComputedKey {
         name: index.name.clone(),
         parts: index.keys.iter().filter_map(part).collect(),

@@ -2,7 +2,7 @@
 //!
 //! The process inherits its listening socket as standard output, and one end of a socket pair as
 //! standard input. On that pair, the supervisor writes a [`WorkerConfig`] and the process responds
-//! with a [`WorkerStatus`] and then any [`WorkerEvent`]s, each as one line of JSON. The process
+//! with a [`WorkerStatus`] and perhaps later a [`Halt`], each as one line of JSON. The process
 //! exits when the pair is closed, which the kernel does however the supervisor ends.
 //!
 //! # Invariants
@@ -37,6 +37,8 @@ pub struct WorkerConfig {
     pub chain: ChainId,
     /// Directory of the login roles and the audit log.
     pub access: PathBuf,
+    /// Directory of the copy of the rows.
+    pub rows: PathBuf,
     /// Whether login roles existed when the listen address was checked. If they are gone after a
     /// restart, the process must not serve without passwords.
     pub requires_passwords: bool,
@@ -80,33 +82,10 @@ pub enum WorkerStatus {
     Failed(CliError),
 }
 
-/// What a started SQL process reports. The supervisor reads it once the process has exited.
-#[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WorkerEvent {
-    /// It accepts clients.
-    Serving,
-    /// It exits, and a restart cannot help.
-    Halted(Halt),
-}
-
-/// A failure of the SQL process that only an operator can mend, with its message.
+/// The reason why a SQL process exits if a restart cannot help: the ledger has activated a protocol
+/// version that this build lacks. The supervisor reads it once the process has exited.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Halt {
-    /// The rows do not fit into memory. The text is from [`out_of_memory_message`].
-    OutOfMemory(String),
-    /// The ledger has activated a protocol version that this build lacks.
-    UnsupportedProtocol(String),
-}
-
-/// Returns the message for the log and for clients when the rows do not fit into memory.
-#[must_use]
-pub fn out_of_memory_message(cause: &str, remedy: &str) -> String {
-    format!(
-        "SQL has stopped: {cause}. {remedy}. Payments and the rest of the HTTP API are not affected."
-    )
-}
+pub struct Halt(pub String);
 
 /// Writes one message.
 ///
@@ -137,8 +116,8 @@ const MEMORY_MIB_DEFAULT: u32 = 4_096;
 #[derive(Debug, Default, Clone, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[group(id = "sql_limits")]
 pub struct LimitArgs {
-    /// Memory limit of the SQL server, which holds a copy of all current rows. If they need more
-    /// than three quarters of it, SQL stops; the node is not affected. At least 64 [default: 4096].
+    /// Memory limit of the SQL server, for its statements and its cache of rows. The rows are on
+    /// disk, so a larger ledger needs no more. At least 64 [default: 4096].
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u32).range(64..))]
     sql_memory_mib: Option<u32>,
     /// Memory limit for the statements of one SQL session. At most half of --sql-memory-mib

@@ -177,6 +177,7 @@ impl Sql {
                 auth,
                 chain,
                 access: access_path(&self.data),
+                rows: self.data.join("sql-rows"),
                 requires_passwords: self.requires_passwords,
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,

@@ -8,7 +8,7 @@
 //! - After a [`Halt`], the rows are never loaded again. Every later process only tells its clients
 //!   the reason, so a service manager sees no failure to restart either.
 
-use super::control::{self, Halt, WorkerConfig, WorkerEvent, WorkerStatus};
+use super::control::{self, Halt, WorkerConfig, WorkerStatus};
 use crate::error::{CliError, CliResult};
 use crate::output::text::note;
 use kanjo_auth::PlannerAddress;
@@ -34,12 +34,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the process is polled for its exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of consecutive processes that may be killed while loading before SQL stays stopped.
-const LOADING_KILLS_MAX: u32 = 3;
 /// The signal with which a process ends when an allocation fails.
 const SIGABRT: i32 = 6;
-/// The signal with which the kernel ends a process when the machine is out of memory.
-const SIGKILL: i32 = 9;
 
 /// Everything needed to start the SQL process, any number of times.
 pub struct Launcher {
@@ -59,8 +55,6 @@ struct Worker {
 enum Exit {
     /// It has given up.
     Halted(Halt),
-    /// A signal that a lack of memory causes has ended it before it served.
-    KilledWhileLoading(String),
     /// Anything else.
     Failure(String),
 }
@@ -97,7 +91,7 @@ impl Launcher {
     /// Keeps the process running until `stop` is disconnected.
     fn supervise(mut self, first: Worker, stop: &Receiver<()>) {
         let is_stopped_within = |time| stop.recv_timeout(time) != Err(RecvTimeoutError::Timeout);
-        let (mut launched, mut backoff, mut loading_kills) = (Ok(first), BACKOFF, 0);
+        let (mut launched, mut backoff) = (Ok(first), BACKOFF);
         loop {
             let started = Instant::now();
             let exit = match launched {
@@ -117,14 +111,12 @@ impl Launcher {
             if started.elapsed() >= STABLE_UPTIME {
                 backoff.reset();
             }
-            loading_kills =
-                if matches!(exit, Exit::KilledWhileLoading(_)) { loading_kills + 1 } else { 0 };
             match exit {
-                Exit::Halted(halt) => self.refuse_clients(halt),
-                Exit::KilledWhileLoading(_) if loading_kills == LOADING_KILLS_MAX => {
-                    self.refuse_clients(Halt::OutOfMemory(self.describe_kills()));
+                Exit::Halted(halt) => {
+                    note(&format!("error: {}", halt.0));
+                    self.config.halt = Some(halt);
                 }
-                Exit::KilledWhileLoading(problem) | Exit::Failure(problem) => {
+                Exit::Failure(problem) => {
                     let delay = backoff.next_delay();
                     note(&format!("warning: the SQL server {problem}; restarting it in {delay:?}"));
                     if is_stopped_within(delay) {
@@ -136,45 +128,17 @@ impl Launcher {
         }
     }
 
-    /// Logs the reason, and makes every later process refuse its clients with it.
-    fn refuse_clients(&mut self, halt: Halt) {
-        let (Halt::OutOfMemory(message) | Halt::UnsupportedProtocol(message)) = &halt;
-        note(&format!("error: {message}"));
-        self.config.halt = Some(halt);
-    }
-
-    fn describe_kills(&self) -> String {
-        let cause = format!(
-            "it was killed {LOADING_KILLS_MAX} times while loading the ledger's rows, probably for \
-             lack of memory"
-        );
-        let remedy = format!(
-            "Check that its limit (--sql-memory-mib {}) is enough and that the machine has that \
-             much free, and restart",
-            self.config.limits.memory_mib()
-        );
-        control::out_of_memory_message(&cause, &remedy)
-    }
-
     fn classify_exit(&self, worker: &mut Worker, status: ExitStatus) -> Exit {
-        let mut is_loading = self.config.halt.is_none();
-        while let Ok(event) = control::receive(&mut worker.control) {
-            match event {
-                WorkerEvent::Serving => is_loading = false,
-                WorkerEvent::Halted(halt) => return Exit::Halted(halt),
-            }
+        if let Ok(halt) = control::receive(&mut worker.control) {
+            return Exit::Halted(halt);
         }
         let limit = self.config.limits.memory_mib();
-        let problem = match status.signal() {
+        Exit::Failure(match status.signal() {
             Some(SIGABRT) => {
                 format!("aborted, probably at its memory limit (--sql-memory-mib {limit})")
             }
             _ => format!("exited ({status})"),
-        };
-        match is_loading && matches!(status.signal(), Some(SIGABRT | SIGKILL)) {
-            true => Exit::KilledWhileLoading(problem),
-            false => Exit::Failure(problem),
-        }
+        })
     }
 }
 

@@ -37,7 +37,8 @@ fn anyone_with_its_id_reads_a_request_but_only_its_parties_read_the_payment() {
         let found = client.find_payment(ledger.users[2], "invoice").unwrap().payments;
         assert_eq!(found, Vec::from_iter(view.payment.filter(|_| label.is_some())));
     }
-    assert_eq!(stranger.payment(repeated).unwrap().item, Some(request.to_string()));
+    let second_payment = stranger.payment(repeated).unwrap_err();
+    assert_eq!(second_payment.code(), Some("unknown_payment"), "a paid order is never declined");
     let (table, key) = (Table::PaymentRequests, RowKey::item(request.0));
     assert!(stranger.record(table, key).unwrap_err().is_not_found(), "the row names the payer");
     let neighbours = payee.proof_of_record(table, key).unwrap_err();
@@ -58,7 +59,6 @@ fn anyone_with_its_id_reads_a_request_but_only_its_parties_read_the_payment() {
         "payment.succeeded invoice 300 w1 w2",
         "fee.charged invoice 4 w1 w0",
         "payment_request.paid invoice 300 w2 w1",
-        "payment.declined payment_request_paid 300 w3",
     ]);
     assert_eq!(events[3].payment, events[1].payment);
 }

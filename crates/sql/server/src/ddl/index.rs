@@ -4,8 +4,9 @@ use super::constraint::check_keyable;
 use super::editor::Draft;
 use super::expression::{BOOLEAN, check_immutable, stored_text};
 use super::statement::{self, NewIndex};
-use super::{Editor, check, names, state};
+use super::{CompiledIndex, Editor, check, names, state};
 use crate::error::{Result, SqlError};
+use crate::session::Severity;
 use crate::values;
 use kanjo_sql_engine::bound::{CallForm, ColumnId, Expr, ExprKind};
 use kanjo_sql_engine::catalog::TableSchema;
@@ -111,7 +112,23 @@ impl Editor {
             Some(name) => name.clone(),
             None => self.index_name(&draft, &parts),
         };
-        self.add_index(draft, Index { name, ..index }, new.unique)
+        let index = Index { name, ..index };
+        if new.unique.is_none() && !index.is_plain() {
+            self.warn_unless_searchable(&draft, &index, &table);
+        }
+        self.add_index(draft, index, new.unique)
+    }
+
+    fn warn_unless_searchable(&self, draft: &Draft, index: &Index, table: &TableSchema) {
+        let enums = self.enums_of(&draft.definition);
+        if !CompiledIndex::new(index, &draft.definition, table, &enums, &self.context).is_complete {
+            let message = format!("searches cannot use all of the index \"{}\"", index.name);
+            let hint = "Its predicate and expressions must be allowed in a CHECK constraint, and \
+                each expression must be an integer, text, boolean, uuid, date or timestamp. \
+                Otherwise, store the value in a generated column, and index that.";
+            let warning = SqlError::new("01000", message).hint(hint);
+            self.context.session.notify(Severity::Warning, warning);
+        }
     }
 
     /// Generates the name of an index. Parts that repeat are numbered.

@@ -14,6 +14,7 @@
 mod alter;
 mod check;
 mod column;
+mod compiled_index;
 mod constraint;
 mod drop;
 mod editor;
@@ -31,6 +32,7 @@ mod table;
 mod temporary;
 mod view;
 
+pub(crate) use compiled_index::CompiledIndex;
 pub(crate) use constraint::ledger_table_name;
 pub(crate) use expression::expression_sql;
 pub(crate) use parse::{parse, parse_select_into};

@@ -330,6 +330,14 @@ impl Table for PinnedTable {
         self.table.is_scan_cheaper(env)
     }
 
+    fn computed_index(
+        &self,
+        position: usize,
+        env: &dyn Environment,
+    ) -> Option<engine::ComputedIndex> {
+        self.table.computed_index(position, env)
+    }
+
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         self.table.scan(request, env)
     }

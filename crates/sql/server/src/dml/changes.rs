@@ -8,9 +8,10 @@ use super::store::project;
 use super::{Defaults, Store, Violations};
 use crate::enums::EnumColumns;
 use crate::error::Result;
-use crate::providers::LiveRow;
+use crate::providers::{LiveRow, find_rows_in};
 use crate::query::catalog::{Relation, check_privilege};
 use crate::values;
+use kanjo_mvcc::IndexDefinition;
 use kanjo_sql_types::cast::{self, Context};
 use kanjo_sql_types::{Datum, Environment as _};
 use kanjo_types::record::RowKey;
@@ -22,9 +23,6 @@ use kanjo_types::row::Value;
 use kanjo_types::{Hash, RelationId};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-
-/// The memory of an entry of a hash table of keys apart from the key, in bytes.
-const ENTRY_BYTES: usize = 80;
 
 type Values = Arc<Vec<Value>>;
 
@@ -42,9 +40,6 @@ enum Event {
 #[derive(Default)]
 pub(super) struct Changes {
     events: VecDeque<Event>,
-    /// The rows by the keys of unique indexes on expressions, for which there is no other index.
-    /// Entries can be stale.
-    computed: HashMap<(RelationId, String), HashMap<Vec<u8>, RowKey>>,
     /// For each foreign key and action, how the referencing rows get their new values.
     defaults: HashMap<(RelationId, String, bool), Defaults>,
 }
@@ -141,7 +136,7 @@ impl Changes {
         row: &[Value],
     ) -> Result<()> {
         let Violations { store, relation } = violations;
-        let Some(other) = self.duplicate(violations, constraint, unique, Some(key), row)? else {
+        let Some(other) = duplicate(violations, unique, Some(key), row)? else {
             return Ok(());
         };
         let values = project(relation, row, &unique.columns)?;
@@ -151,66 +146,6 @@ impl Changes {
         }
         store.record_row(relation, other.key);
         Err(violations.duplicate(&constraint.name, &unique.columns, &values))
-    }
-
-    /// Returns another row that has the same unique key. `own` is where `row` is about to be
-    /// stored.
-    pub(super) fn duplicate(
-        &mut self,
-        violations: Violations<'_>,
-        constraint: &Constraint,
-        unique: &UniqueKey,
-        own: Option<RowKey>,
-        row: &[Value],
-    ) -> Result<Option<LiveRow>> {
-        let Violations { store, relation } = violations;
-        let Some(wanted) = violations.unique_key(unique, row)? else { return Ok(None) };
-        let candidates = if unique.columns.is_empty() {
-            let rows = self.computed_keys(violations, constraint, unique)?;
-            let found = match own {
-                Some(own) => rows.insert(wanted.clone(), own),
-                None => rows.get(&wanted).copied(),
-            };
-            found
-                .map_or(Ok(None), |key| store.row(relation.record.number, key))?
-                .into_iter()
-                .collect()
-        } else {
-            let limit = if unique.is_plain() { 2 } else { usize::MAX };
-            store.find(
-                relation,
-                &unique.columns,
-                &project(relation, row, &unique.columns)?,
-                limit,
-            )?
-        };
-        for other in candidates.into_iter().filter(|other| Some(other.key) != own) {
-            if violations.unique_key(unique, &other.values)?.as_ref() == Some(&wanted) {
-                return Ok(Some(other));
-            }
-        }
-        Ok(None)
-    }
-
-    fn computed_keys(
-        &mut self,
-        violations: Violations<'_>,
-        constraint: &Constraint,
-        unique: &UniqueKey,
-    ) -> Result<&mut HashMap<Vec<u8>, RowKey>> {
-        let Violations { store, relation } = violations;
-        let name = (relation.record.number, constraint.name.clone());
-        let is_built = self.computed.contains_key(&name);
-        let rows = self.computed.entry(name).or_default();
-        if !is_built {
-            store.scan(relation, |row| {
-                let Some(key) = violations.unique_key(unique, &row.values)? else { return Ok(()) };
-                store.context.reserve_memory(ENTRY_BYTES + key.len())?;
-                rows.insert(key, row.key);
-                Ok(())
-            })?;
-        }
-        Ok(rows)
     }
 
     /// Performs the referential actions and runs or defers the checks.
@@ -344,6 +279,25 @@ impl Changes {
             .map(|(datum, (position, column))| enums.to_value(datum, position, column))
             .collect()
     }
+}
+
+/// Returns another row that has the same unique key. `own` is where `row` is about to be stored.
+pub(super) fn duplicate(
+    violations: Violations<'_>,
+    unique: &UniqueKey,
+    own: Option<RowKey>,
+    row: &[Value],
+) -> Result<Option<LiveRow>> {
+    let Violations { store, relation } = violations;
+    let Some(wanted) = violations.unique_key(unique, row)? else { return Ok(None) };
+    let rows = if unique.is_plain() {
+        store.find(relation, &unique.columns, &project(relation, row, &unique.columns)?, 2)?
+    } else {
+        let (index, writes) =
+            (IndexDefinition::new(relation.table()?, unique), store.context.writes());
+        find_rows_in(store.scope, &writes, relation, index, &wanted, 2, store.context)?
+    };
+    Ok(rows.into_iter().find(|other| Some(other.key) != own))
 }
 
 /// A foreign key of `child` to `parent`.

@@ -1,6 +1,6 @@
 //! The engine's [`TableWriter`] for user-defined tables.
 
-use super::changes::Changes;
+use super::changes::{Changes, duplicate};
 use super::store::project;
 use super::{Store, Violations};
 use crate::enums::EnumColumns;
@@ -124,7 +124,7 @@ impl TableWriter for Writer {
                     "ON CONFLICT does not support deferrable unique constraints as arbiters";
                 return Err(violations.about(SqlError::new("55000", message), &constraint.name));
             }
-            if let Some(other) = self.changes.duplicate(violations, constraint, key, None, &row)? {
+            if let Some(other) = duplicate(violations, key, None, &row)? {
                 store.record_row(&self.relation, other.key);
                 if let Some(value) = violations.unique_key(key, &row)? {
                     let value = Key::value(self.relation.record.number, constraint, &value);

@@ -2,9 +2,9 @@
 //! [replication feed](kanjo_api::feed).
 //!
 //! ```text
-//!  node ── rows (fuzzy snapshot), then blocks (long poll) ──▶ follower thread ──▶ MVCC store
-//!    ▲                                                                               │
-//!    └──── tip, old blocks, transaction look-ups ◀── RemoteLog ◀── statement ◀───────┘
+//!  node ── rows (once), then blocks (long poll) ──▶ follower thread ──▶ MVCC store on disk
+//!    ▲                                                                     │
+//!    └──── tip, old blocks, transaction look-ups ◀── RemoteLog ◀── statement
 //! ```
 //! # Invariants
 //! - The store holds only final data, so a node's restart or rollback never invalidates it. The
@@ -13,27 +13,27 @@
 //!   another history, timeline or an unknown protocol version, stops the follower for good.
 //! - Read-your-writes: each statement asks the node for its tip and waits until the store has
 //!   reached it. If the node is unreachable the statement fails; stale rows are never served.
-//! - Rows that exceed their [memory limit](RowMemory) stop the follower for good.
 
-mod memory;
 mod remote_log;
+mod start;
 
-pub use memory::RowMemory;
+pub use start::{Progress, StoreConfig};
 
-use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedRow, FeedTip, RowContent};
+use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_api::feed::{BATCH_BLOCKS_MAX, FeedTip};
 use kanjo_client::{Client, ClientAuth, ClientError};
-use kanjo_mvcc::{Content, LogSource, MvccStore, Version};
-use kanjo_types::codec::DecodeError;
+use kanjo_mvcc::{Changes, LogSource, MvccStore, StoreError, Version};
+use kanjo_types::codec::{self, DecodeError};
 use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::{Block, Location, decode_block};
 use kanjo_types::{ChainId, Hash};
-use memory::MemoryMonitor;
 use parking_lot::Mutex;
 use remote_log::RemoteLog;
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Delay before a failed request is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -68,12 +68,9 @@ pub enum FollowError {
         /// The cause.
         source: Arc<DecodeError>,
     },
-    /// The rows exceed their memory limit.
-    #[error("the ledger's rows need at least {bytes} bytes of memory, which exceeds their limit")]
-    OutOfMemory {
-        /// The least memory that they need.
-        bytes: usize,
-    },
+    /// The copy of the rows cannot be read or written.
+    #[error(transparent)]
+    Store(#[from] StoreError),
     /// The follower's thread could not be started.
     #[error("cannot start the follower's thread: {0}")]
     Thread(Arc<std::io::Error>),
@@ -89,18 +86,22 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Loads the current rows of the ledger `chain` from the node at `url`, and then follows its
-    /// final blocks on a new thread. Blocks until the rows are loaded, and waits for as long as the
-    /// node is unreachable. The credential in `auth` needs the scope `replicate`.
+    /// Brings the store in `config` up to date with the ledger `chain` at `url`, and then follows
+    /// its final blocks on a new thread. The credential in `auth` needs the scope `replicate`.
+    ///
+    /// The store continues where it was last flushed. If it is new, damaged or from another
+    /// history, all rows are copied. This blocks until then, calls `report` after each step, and
+    /// waits for as long as the node is unreachable.
     ///
     /// # Errors
     /// Returns [`FollowError`] if the node serves another ledger or refuses the feed, or if the
-    /// rows do not fit into `memory`.
+    /// store cannot be written.
     pub fn start(
         url: &str,
         auth: &ClientAuth,
         chain: ChainId,
-        memory: RowMemory,
+        config: &StoreConfig,
+        report: &dyn Fn(Progress),
     ) -> Result<Self, FollowError> {
         let feed = Arc::new(Feed {
             client: feed_client(url, auth)?,
@@ -109,14 +110,13 @@ impl Follower {
             failure: OnceLock::new(),
             is_unreachable: AtomicBool::new(false),
         });
-        let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
-        feed.bootstrap(&store, memory)?;
-        let monitor = MemoryMonitor::new(memory, &store);
+        let (store, cursor) = feed.open_store(config, report)?;
+        let store = Arc::new(store);
         let follower = Self { feed, store };
         // The thread owns a second handle, so that a panic there also marks the feed as stopped.
         let own = Self { feed: Arc::clone(&follower.feed), store: follower.store() };
         let work = move || {
-            let Err(error) = own.feed.follow(&own.store, monitor);
+            let Err(error) = own.feed.follow(&own.store, cursor);
             own.feed.fail(error);
             drop(own);
         };
@@ -138,10 +138,10 @@ impl Follower {
     }
 
     /// Returns the reason why the follower has stopped for good, if it has. All statements fail
-    /// from then on; a new follower starts from a new snapshot.
+    /// from then on; a new follower continues, or copies the rows again.
     #[must_use]
     pub fn failure(&self) -> Option<FollowError> {
-        self.feed.failure.get().cloned()
+        self.store.failure().map(FollowError::from).or_else(|| self.feed.failure.get().cloned())
     }
 }
 
@@ -149,6 +149,20 @@ impl Drop for Follower {
     fn drop(&mut self) {
         self.feed.fail(FollowError::Stopped);
     }
+}
+
+/// The point in a ledger's history up to which a store is filled. It is stored with the rows.
+#[derive(BorshSerialize, BorshDeserialize)]
+struct Cursor {
+    chain: ChainId,
+    timeline: Option<u64>,
+    /// The height and header hash of the block after which the next one is applied.
+    height: u64,
+    header_hash: Hash,
+    /// While the rows are copied, the feed's cursor of the next page.
+    next_page: Option<u64>,
+    /// The greatest height of a copied row. The store is consistent from this height on.
+    consistent_from: u64,
 }
 
 /// The connection to the node, shared by the follower's thread and the statements.
@@ -210,72 +224,37 @@ impl Feed {
         }
     }
 
-    /// Fills an empty store from a fuzzy snapshot.
-    fn bootstrap(&self, store: &MvccStore, memory: RowMemory) -> Result<(), FollowError> {
-        let tip = self.retry(|| self.tip())?;
-        *self.applied.lock() = (tip.height, tip.header_hash);
-        let counts = self.retry(|| Ok(self.client.status()?))?.rows;
-        memory.check_loading(store, &counts)?;
-        let (mut cursor, mut newest) = (Some(0), tip.height);
-        while let Some(at) = cursor {
-            let page = self.retry(|| Ok(self.client.feed_rows(at)?))?;
-            self.check_chain(page.chain)?;
-            for row in page.rows {
-                newest = newest.max(row.height);
-                store.load(row.table, row.key, version_of(row));
-            }
-            memory.check_loading(store, &counts)?;
-            cursor = page.next;
-        }
-        // Redo may overwrite a row with an older version, but a later block restores it.
-        while self.applied.lock().0 < newest {
-            self.apply_next(|block| {
-                retired_by(block).for_each(|(table, key)| store.unload(table, key));
-                rows_of(block).for_each(|(table, key, version)| store.load(table, key, version));
-            })?;
-            memory.check_loading(store, &counts)?;
-        }
-        store.start(self.applied.lock().0);
-        Ok(())
-    }
-
-    fn follow(
-        &self,
-        store: &MvccStore,
-        mut monitor: MemoryMonitor,
-    ) -> Result<std::convert::Infallible, FollowError> {
-        let apply = |block: &Block| {
-            let height = block.header.height;
-            retired_by(block).for_each(|(table, key)| store.retire(height, table, key));
-            store.apply(height, rows_of(block));
-        };
+    fn follow(&self, store: &MvccStore, mut cursor: Cursor) -> Result<Infallible, FollowError> {
         loop {
-            if self.apply_next(apply)? == 0 {
-                store.collect_garbage();
-            }
-            monitor.check(store)?;
+            self.apply_next(store, &mut cursor)?;
         }
     }
 
-    /// Waits briefly for the next blocks, passes them to `apply`, and returns their number.
-    fn apply_next(&self, apply: impl Fn(&Block)) -> Result<usize, FollowError> {
-        let (height, mut parent) = *self.applied.lock();
-        let asked = std::time::Instant::now();
-        let blocks = self.retry(|| self.blocks(height + 1, BATCH_BLOCKS_MAX))?;
+    /// Waits briefly for the blocks after `cursor`, and applies them.
+    fn apply_next(&self, store: &MvccStore, cursor: &mut Cursor) -> Result<(), FollowError> {
+        let asked = Instant::now();
+        let blocks = self.retry(|| self.blocks(cursor.height + 1, BATCH_BLOCKS_MAX))?;
+        let is_started = store.is_started();
         for block in &blocks {
-            if !block.header.parents.contains(&parent) {
-                return Err(FollowError::Diverged(block.header.height - 1));
+            if !block.header.parents.contains(&cursor.header_hash) {
+                return Err(FollowError::Diverged(cursor.height));
             }
-            parent = block.header.hash();
+            (cursor.height, cursor.header_hash) = (block.header.height, block.header.hash());
             // Before the block becomes visible, so that a statement that sees it can check it.
-            *self.applied.lock() = (block.header.height, parent);
-            apply(block);
+            *self.applied.lock() = (cursor.height, cursor.header_hash);
+            let (retired, rows) = (retired_by(block).collect(), rows_of(block).collect());
+            let changes = Changes { retired, rows, cursor: codec::to_bytes(cursor) };
+            match is_started {
+                true => store.apply(cursor.height, changes)?,
+                // This may overwrite a copied row with an older version. A later block restores it.
+                false => store.load(changes)?,
+            }
         }
         if blocks.is_empty() {
             // A node that has stalled ends long polls at once.
             std::thread::sleep(RETRY_DELAY.saturating_sub(asked.elapsed()));
         }
-        Ok(blocks.len())
+        Ok(())
     }
 }
 
@@ -308,17 +287,6 @@ pub fn fetch_blocks(
         Err(source) => Err(FollowError::InvalidBlock { height, source: Arc::new(source) }),
     };
     batch.blocks.iter().zip(from..).take(limit).map(decode).collect()
-}
-
-fn version_of(row: FeedRow) -> Version {
-    let content = match row.content {
-        RowContent::User(access, sponsor) => Content::User(Arc::new((access, sponsor))),
-        RowContent::Wallet(owner) => Content::Wallet(owner),
-        RowContent::WalletState(balance, extra) => Content::state(balance, extra.as_deref()),
-        RowContent::Record(record) => Content::Record(record.into()),
-    };
-    let at = Location { height: row.height, position: row.position };
-    Version::new(row.version, row.hash, at, content)
 }
 
 /// Returns the rows that a block retires. It can write their keys only afterwards.

@@ -8,7 +8,7 @@ use crate::providers::scope::Storage;
 use crate::providers::{Named, Scope, keys};
 use crate::query::catalog::Catalog;
 use crate::temporal::HISTORY_SCHEMA;
-use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
+use kanjo_mvcc::{Changes, LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_proof::VerifiedRange;
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::enums::Labels;
@@ -52,14 +52,14 @@ impl Verifier {
         lists: &[VerifiedRange],
         settings: VerifiedSettings,
     ) -> Result<Self> {
-        let store = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
-        let (at, mut rows) = (Location::default(), Vec::new());
+        let store = Arc::new(MvccStore::in_memory(kanjo_mvcc::Limits::default()));
+        let (at, mut rows, mut proven) = (Location::default(), Vec::new(), Changes::default());
         for record in lists.iter().flat_map(|list| &list.records) {
             let hash = record.hash();
             if let Some(((table, key), version)) =
                 record.table_and_key().zip(Version::from_record(record, hash, at))
             {
-                store.load(table, key, version);
+                proven.rows.push((table, key, version));
                 rows.push(Row {
                     record: record.clone(),
                     hash,
@@ -69,7 +69,7 @@ impl Verifier {
                 });
             }
         }
-        store.start(height);
+        store.load(proven).and_then(|()| store.start(height)).sql()?;
         let snapshot = Arc::new(store.snapshot().sql()?);
         let storage =
             Storage::new(Arc::new(ProvenLog(height, synthetic_block(rows))), Arc::default(), None);

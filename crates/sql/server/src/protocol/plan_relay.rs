@@ -27,10 +27,10 @@ const MESSAGE_CHARS_MAX: usize = 4_096;
 /// Delay after a failed `accept`, for example because of too many open files.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Serves requests with `planner`, or refuses each with its error.
+/// Serves each request with the result of `planner`, or refuses it with its error.
 pub(crate) async fn accept(
     listener: TcpListener,
-    planner: Result<Planner, SqlError>,
+    planner: impl Fn() -> Result<Planner, SqlError>,
     secret: Fingerprint,
 ) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -43,7 +43,7 @@ pub(crate) async fn accept(
                 continue;
             }
         };
-        let planner = planner.clone();
+        let planner = planner();
         tokio::spawn(tokio::time::timeout(TIMEOUT, async move {
             if let Err(error) = respond(socket, planner, secret).await {
                 tracing::debug!(%error, "cannot respond to a planning request");

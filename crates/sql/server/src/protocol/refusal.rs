@@ -22,8 +22,8 @@ pub struct RefusalServer {
 }
 
 impl RefusalServer {
-    /// Responds with `error` to each login on `listener`, and to each request that a node relays to
-    /// `planner` with `secret`.
+    /// Responds with the result of `error` to each login on `listener`, and to each request that a
+    /// node relays to `planner` with `secret`.
     ///
     /// # Errors
     /// Returns [`ServeError`] if the server cannot start.
@@ -33,7 +33,7 @@ impl RefusalServer {
         secret: &ApiKey,
         authenticator: Arc<Authenticator>,
         limits: &Limits,
-        error: SqlError,
+        error: impl Fn() -> SqlError + Clone + Send + Sync + 'static,
     ) -> Result<Self, ServeError> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
@@ -43,7 +43,8 @@ impl RefusalServer {
             tokio::net::TcpListener::from_std(listener)
         };
         let (listener, planner) = (register(listener)?, register(planner)?);
-        runtime.spawn(plan_relay::accept(planner, Err(error.clone()), secret.fingerprint()));
+        let refuse = error.clone();
+        runtime.spawn(plan_relay::accept(planner, move || Err(refuse()), secret.fingerprint()));
         let limits = limits.client_limits(Arc::clone(&authenticator.alerts));
         let shared = Arc::new((authenticator, limits, error));
         runtime.spawn(accept(listener, move |socket| {
@@ -52,6 +53,7 @@ impl RefusalServer {
                 let (authenticator, limits, error) = &*shared;
                 let outcome = authenticator.admit(socket, limits, |_| false).await;
                 if let Some(StartupOutcome::Connection(mut client)) = outcome {
+                    let error = error();
                     let mut refusal = handshake::fatal(&error.code, &error.message);
                     if let PgWireBackendMessage::ErrorResponse(response) = &mut refusal {
                         response.fields.extend(error.hint.clone().map(|hint| (b'H', hint)));

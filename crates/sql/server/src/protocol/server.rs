@@ -72,7 +72,9 @@ impl SqlServer {
         listener.set_nonblocking(true)?;
         let _inside = self.runtime.enter();
         let listener = tokio::net::TcpListener::from_std(listener)?;
-        self.runtime.spawn(plan_relay::accept(listener, Ok(self.planner()), secret.fingerprint()));
+        let planner = self.planner();
+        let planner = move || Ok(planner.clone());
+        self.runtime.spawn(plan_relay::accept(listener, planner, secret.fingerprint()));
         Ok(())
     }
 

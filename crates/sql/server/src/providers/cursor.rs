@@ -1,11 +1,11 @@
-//! Cursors that read rows from the store in batches, so that its locks are held only briefly.
+//! Cursors that read rows from the store in batches, between which a statement can be cancelled.
 
 use super::keys::Range;
 use super::scope::Scope;
 use crate::error::{Result, SqlResultExt as _};
 use crate::proofs::Verifier;
 use crate::temporal::{RetiredScan, chunk_rows, rows_as_of};
-use kanjo_mvcc::{Snapshot, Version};
+use kanjo_mvcc::{ScanOptions, Snapshot, Version};
 use kanjo_sql_engine::catalog::{Cursor, Row};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{RowKey, Table};
@@ -15,7 +15,7 @@ use std::ops::Bound;
 /// The size of a scan's first batch. Batches then grow, so that a scan that is stopped early reads
 /// little, and adds little to the read set.
 const BATCH_ROWS_MIN: usize = 8;
-/// The size of the largest batch that is read under one lock.
+/// The size of the largest batch.
 const BATCH_ROWS_MAX: usize = 2_048;
 
 /// The size of the next batch.
@@ -83,7 +83,7 @@ pub(crate) struct KeyScan {
     ranges: VecDeque<Range>,
     /// The position at which to resume in the first range.
     resume: Option<Bound<RowKey>>,
-    is_reversed: bool,
+    options: ScanOptions,
     size: BatchSize,
     /// The rows of the same ranges that have left the snapshot.
     retired: Option<RetiredScan>,
@@ -110,26 +110,31 @@ impl KeyScan {
         if is_reversed {
             ranges.reverse();
         }
-        let size = BatchSize::default();
-        Self { table, ranges: ranges.into(), resume: None, is_reversed, size, retired: None }
+        let (options, size) =
+            (ScanOptions { is_reversed, skips_deleted: false }, BatchSize::default());
+        Self { table, ranges: ranges.into(), resume: None, options, size, retired: None }
+    }
+
+    /// Leaves out the deleted rows of user tables, which only temporal queries need.
+    pub(crate) fn without_deleted(mut self) -> Self {
+        self.options.skips_deleted = true;
+        self
     }
 
     pub(crate) fn is_reversed(&self) -> bool {
-        self.is_reversed
+        self.options.is_reversed
     }
 
     pub(crate) fn next_batch(&mut self, snapshot: &Snapshot) -> Result<Option<KeyBatch>> {
         let Some((low, high)) = self.ranges.front().copied() else { return Ok(None) };
-        let (first, last) = if self.is_reversed { (high, low) } else { (low, high) };
+        let (first, last) = if self.is_reversed() { (high, low) } else { (low, high) };
         let (from, limit) = (self.resume.unwrap_or(Bound::Included(first)), self.size.next());
-        let (rows, resume) = match self.is_reversed {
-            true => snapshot.scan_back(self.table, from, last, limit).sql()?,
-            false => snapshot.scan(self.table, from, last, limit).sql()?,
-        };
-        let reached = rows.last().filter(|_| resume.is_some()).map_or(last, |(key, _)| *key);
+        let (rows, resume) =
+            snapshot.scan_with(self.table, from, last, limit, self.options).sql()?;
+        let reached = if let Some(Bound::Excluded(key)) = resume { key } else { last };
         self.resume = resume;
         self.ranges.pop_front_if(|_| resume.is_none());
-        Ok(Some(match self.is_reversed {
+        Ok(Some(match self.is_reversed() {
             true => {
                 KeyBatch { rows, keys: (Bound::Included(reached), from), covered: (reached, high) }
             }

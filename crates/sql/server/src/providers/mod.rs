@@ -27,6 +27,6 @@ mod trial_balance;
 pub mod values;
 
 pub(crate) use names::{Named, Resolver, builtin_tables};
-pub(crate) use row_scan::{LiveRow, all_rows, find_rows, read_row};
+pub(crate) use row_scan::{LiveRow, all_rows, find_rows, find_rows_in, read_row};
 pub(crate) use scope::Scope;
 pub(crate) use trial_balance::functions;

@@ -2,8 +2,9 @@
 
 use super::cursor::{KeyScan, batched};
 use super::keys::{Range, merged};
-use super::row_scan::{RowScan, Search, Source, Stored, ValueRange};
+use super::row_scan::{RowScan, Search, SearchKey, Source, Stored, ValueRange};
 use super::scope::{Scope, scope_of};
+use crate::ddl::CompiledIndex;
 use crate::dml;
 use crate::enums::EnumColumns;
 use crate::error::{Result, SqlError};
@@ -12,9 +13,10 @@ use crate::query::catalog::{Relation, check_privilege};
 use crate::session::locks::Mode;
 use crate::session::transaction::Purpose;
 use crate::values::table_schema;
+use kanjo_mvcc::IndexDefinition;
 use kanjo_sql_engine::catalog::{
-    Cursor, Index, IndexScan, KeyRange, LockWait, Privilege, Row, RowLock, RowSearch, ScanRequest,
-    Table, TableSchema, TableWriter,
+    ComputedIndex, Cursor, Index, IndexScan, KeyRange, LockWait, Privilege, Row, RowLock,
+    RowSearch, ScanRequest, Table, TableSchema, TableWriter,
 };
 use kanjo_sql_types::{Datum, Environment};
 use kanjo_types::UserId;
@@ -22,7 +24,7 @@ use kanjo_types::record;
 use kanjo_types::relation::{Definition, RIGHT_DELETE, RIGHT_INSERT, RIGHT_SELECT, RIGHT_UPDATE};
 use kanjo_types::row::{Decimal, Value, relation_bounds};
 use std::ops::{Bound, RangeBounds as _};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A user table, as one user has resolved it.
 #[derive(Clone)]
@@ -30,6 +32,8 @@ pub(super) struct UserTable {
     relation: Arc<Relation>,
     schema: TableSchema,
     enums: Arc<EnumColumns>,
+    /// By position in the schema, the computed indexes that the planner has asked for.
+    compiled: Arc<[OnceLock<Option<CompiledIndex>>]>,
     /// The version of the relation whose privileges apply.
     present: Arc<Relation>,
     user: Option<UserId>,
@@ -57,6 +61,7 @@ impl UserTable {
         }
         Ok(Self {
             relation,
+            compiled: schema.indexes.iter().map(|_| OnceLock::new()).collect(),
             schema,
             enums,
             present,
@@ -70,31 +75,38 @@ impl UserTable {
 /// Completes the unique indexes, whose positions `ON CONFLICT` relies on, and appends the others.
 /// Past rows can only be searched by their row key.
 fn add_indexes(schema: &mut TableSchema, table: &Definition, is_current: bool) {
+    let new = |name: &String, columns| Index {
+        name: name.clone(),
+        columns,
+        is_primary: false,
+        is_unique: false,
+        is_constraint: false,
+        has_ranges: false,
+        is_ordered: false,
+    };
+    for computed in table.indexes.iter().filter(|index| !index.is_plain()) {
+        if schema.indexes.iter().all(|index| index.name != computed.name) {
+            schema.indexes.push(new(&computed.name, Vec::new()));
+        }
+    }
+    // The leading columns of a computed index serve the conditions that it does not match.
     let declared = table.indexes.iter().map(|index| (&index.name, index.leading_columns()));
     let foreign =
         table.foreign_keys().map(|(constraint, key)| (&constraint.name, key.columns.clone()));
     for (name, columns) in declared.chain(foreign) {
         // The stored text of JSON does not sort as its value does.
-        let columns = columns
+        let columns = IndexDefinition::stored_columns(table, columns)
             .into_iter()
             .take_while(|at| table.column(*at).is_some_and(|it| it.kind.is_keyable()));
         let columns: Vec<usize> = columns.map(usize::from).collect();
-        if !schema.indexes.iter().any(|index| index.columns == columns) {
-            let name = name.clone();
-            schema.indexes.push(Index {
-                name,
-                columns,
-                is_primary: false,
-                is_unique: false,
-                is_constraint: false,
-                has_ranges: false,
-                is_ordered: false,
-            });
+        if !columns.is_empty() && schema.indexes.iter().all(|index| index.columns != columns) {
+            schema.indexes.push(new(name, columns));
         }
     }
-    for index in schema.indexes.iter_mut().filter(|index| !index.columns.is_empty()) {
-        index.has_ranges = is_current || schema.row_key.starts_with(&index.columns);
-        index.is_ordered = is_current;
+    schema.finds_nulls = is_current;
+    for index in &mut schema.indexes {
+        let leads_key = !index.columns.is_empty() && schema.row_key.starts_with(&index.columns);
+        (index.has_ranges, index.is_ordered) = (is_current || leads_key, is_current);
         if !index.has_ranges && !index.is_primary {
             index.columns.clear();
         }
@@ -202,6 +214,19 @@ impl Table for UserTable {
             as u64
     }
 
+    fn computed_index(&self, position: usize, env: &dyn Environment) -> Option<ComputedIndex> {
+        let compile = || {
+            let listed = self.schema.indexes.get(position).filter(|index| index.has_ranges)?;
+            let (table, context) = (self.relation.table().ok()?, StatementContext::of(env).ok()?);
+            let index = table.indexes.iter().find(|index| index.name == listed.name)?;
+            let compiled = CompiledIndex::new(index, table, &self.schema, &self.enums, context);
+            // Otherwise it is no more than the index of its leading columns.
+            let is_computed = compiled.definition.columns().is_none();
+            (is_computed || compiled.description.predicate.is_some()).then_some(compiled)
+        };
+        Some(self.compiled.get(position)?.get_or_init(compile).as_ref()?.description.clone())
+    }
+
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let (scope, relation) = (Arc::clone(scope_of(env)?), Arc::clone(&self.relation));
         let index = request
@@ -228,11 +253,13 @@ impl Table for UserTable {
         let columns = index.iter().flat_map(|(_, index)| &index.columns);
         let (columns, table): (Vec<u16>, _) =
             (columns.filter_map(|at| u16::try_from(*at).ok()).collect(), relation.table()?);
-        let search = index.map(|(IndexScan { ranges, is_ordered, is_reversed, .. }, _)| Search {
-            columns: &columns,
-            ranges: value_ranges(ranges, table, &self.enums, &columns),
-            is_ordered: *is_ordered,
-            is_reversed: *is_reversed,
+        let search = index.map(|(IndexScan { index, ranges, is_ordered, is_reversed, .. }, _)| {
+            let (key, table, columns) = match self.compiled.get(*index).and_then(OnceLock::get) {
+                Some(Some(it)) => (SearchKey::Computed(&it.definition), &it.columns, &it.positions),
+                _ => (SearchKey::Columns(&columns), table, &columns),
+            };
+            let ranges = value_ranges(ranges, table, &self.enums, columns);
+            Search { key, ranges, is_ordered: *is_ordered, is_reversed: *is_reversed }
         });
         if let Some(RowSearch::Lock(_)) = self.search {
             dml::Store::of(env)?.context.session.lock_table(&relation, Mode::RowShare, true)?;

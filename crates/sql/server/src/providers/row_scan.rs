@@ -1,7 +1,7 @@
 //! Finds the rows of a user table: those of a snapshot, overlaid with a transaction's writes.
 //!
 //! A search uses the row keys if they can serve it. They order only the first 12 bytes of the key's
-//! values, so other searches use a secondary index of the store, which is built on first use.
+//! values, so other searches use a secondary index of the store.
 //!
 //! # Invariants
 //! - A scan yields every row within its ranges exactly once, and may yield others.
@@ -13,7 +13,7 @@ use super::scope::Scope;
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::query::catalog::Relation;
 use crate::session::transaction::{PendingWrite, Purpose, WriteSet};
-use kanjo_mvcc::{IndexDefinition, IndexEntry, Version, indexed_columns};
+use kanjo_mvcc::{IndexBatch, IndexDefinition, IndexEntry, Version};
 use kanjo_sql_types::Environment;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::relation::{ColumnType, Definition, RelationRecord};
@@ -106,9 +106,18 @@ impl ValueRange {
     }
 }
 
+/// What a search finds rows by.
+#[derive(Clone, Copy)]
+pub(crate) enum SearchKey<'a> {
+    /// Columns of all rows.
+    Columns(&'a [u16]),
+    /// The key of a partial index, or of one on expressions.
+    Computed(&'a IndexDefinition),
+}
+
 /// A search through an index.
 pub(crate) struct Search<'a> {
-    pub columns: &'a [u16],
+    pub key: SearchKey<'a>,
     /// Disjoint ranges in ascending order.
     pub ranges: Vec<ValueRange>,
     /// Whether the rows must come in the order of the columns, and whether in reverse.
@@ -119,6 +128,7 @@ pub(crate) struct Search<'a> {
 impl Search<'_> {
     /// Returns whether ranges of row keys answer the search as well as an index would.
     fn fits_row_keys(&self, table: &Definition) -> bool {
+        let SearchKey::Columns(columns) = self.key else { return false };
         let width = |at: &u16| match table.column(*at).filter(|column| !column.is_array)?.kind {
             ColumnType::Boolean => Some(1),
             ColumnType::Date => Some(4),
@@ -138,7 +148,7 @@ impl Search<'_> {
             range.prefix.len() == table.key.len()
                 || !self.is_ordered && is_short(&range.lower) && is_short(&range.upper)
         };
-        table.key.starts_with(self.columns) && (is_short || self.ranges.iter().all(fits))
+        table.key.starts_with(columns) && (is_short || self.ranges.iter().all(fits))
     }
 }
 
@@ -174,7 +184,6 @@ pub(crate) enum RowScan {
 
 pub(crate) struct IndexScan {
     definition: IndexDefinition,
-    columns: Vec<u16>,
     is_reversed: bool,
     /// The remaining ranges in the order of the scan.
     ranges: VecDeque<EntryRange>,
@@ -195,38 +204,39 @@ impl RowScan {
         env: &dyn Environment,
     ) -> Result<Self> {
         let (table, number) = (source.table()?, source.number());
-        let Some(search) = search else {
-            return Ok(Self::Keys(KeyScan::new(
-                Table::Rows,
-                vec![relation_bounds(number)],
-                false,
-                env,
-            )));
+        let by_keys = |ranges, is_reversed| {
+            Self::Keys(KeyScan::new(Table::Rows, ranges, is_reversed, env).without_deleted())
         };
+        let Some(search) = search else { return Ok(by_keys(vec![relation_bounds(number)], false)) };
         if search.fits_row_keys(table) {
             let ranges = search.ranges.iter().filter_map(|range| range.row_keys(number, table));
             let ranges = if search.is_ordered { ranges.collect() } else { merged(ranges) };
-            return Ok(Self::Keys(KeyScan::new(Table::Rows, ranges, search.is_reversed, env)));
+            return Ok(by_keys(ranges, search.is_reversed));
         }
-        // Indexes that begin with the same columns share the longest one.
-        let longest = indexed_columns(table)
-            .filter(|columns| columns.starts_with(search.columns))
-            .max_by_key(Vec::len);
-        let columns = longest.unwrap_or_else(|| search.columns.to_vec());
+        let definition = match search.key {
+            SearchKey::Columns(columns) => IndexDefinition::covering(table, columns),
+            SearchKey::Computed(definition) => definition.clone(),
+        };
         let mut ranges: VecDeque<_> =
             search.ranges.iter().map(ValueRange::entries).filter(|(from, to)| from < to).collect();
+        if definition.columns().is_none() {
+            // The ledger accepts a row on which the program of an index fails, unless the index is
+            // unique. The statement evaluates its own condition for each of those.
+            ranges.push_back(entries_with(&IndexDefinition::UNKNOWN_KEY));
+        }
         if search.is_reversed {
             ranges.make_contiguous().reverse();
         }
-        let definition = IndexDefinition::new(number, table, &columns);
-        Ok(Self::Index(IndexScan {
-            definition,
-            columns,
-            is_reversed: search.is_reversed,
-            ranges,
-            current: None,
-            size: BatchSize::default(),
-        }))
+        Ok(Self::through(definition, ranges, search.is_reversed))
+    }
+
+    fn through(
+        definition: IndexDefinition,
+        ranges: VecDeque<EntryRange>,
+        is_reversed: bool,
+    ) -> Self {
+        let size = BatchSize::default();
+        Self::Index(IndexScan { definition, is_reversed, ranges, current: None, size })
     }
 
     /// Returns the next rows, of which there may be none, or `None` at the end.
@@ -241,6 +251,11 @@ impl RowScan {
             Self::Index(scan) => scan.next_batch(source),
         }
     }
+}
+
+/// Returns the entries of the rows that have exactly this sort key.
+fn entries_with(sort_key: &[u8]) -> EntryRange {
+    ([sort_key, &[0]].concat(), [sort_key, &[1]].concat())
 }
 
 /// Applies the pending writes to a batch.
@@ -274,10 +289,10 @@ impl IndexScan {
 
     /// Returns the pending rows within a range, in the order of the scan.
     fn pending(&self, source: Source<'_>, from: &[u8], to: &[u8]) -> VecDeque<Entry> {
-        let keys = source.writes.rows_by(source.relation, &self.columns, from, to);
+        let keys = source.writes.rows_by(source.number(), &self.definition, from, to);
         let entry = |key| {
             let row = source.writes.rows.get(&key)?;
-            let entry = self.definition.entry(key, row.values.as_ref()?);
+            let entry = self.definition.entry(key, row.values.as_ref()?)?;
             (from <= &*entry && &*entry < to).then(|| (entry, key, Stored::Pending(row.clone())))
         };
         let mut entries: Vec<Entry> = keys.into_iter().filter_map(entry).collect();
@@ -293,25 +308,21 @@ impl IndexScan {
         });
         let limit = self.size.next();
         // A table that the transaction has created has no committed rows.
+        let (snapshot, number) = (&source.scope.snapshot, source.number());
         let found = match source.relation.hash.is_zero() {
-            true => Some(Vec::new()),
-            false => source
-                .scope
-                .snapshot
-                .scan_index(&self.definition, &from, &to, self.is_reversed, limit)
+            true => Some(IndexBatch::default()),
+            false => snapshot
+                .scan_index(number, &self.definition, (&from, &to), self.is_reversed, limit)
                 .sql()?,
         };
-        let Some(found) = found else {
+        let Some(IndexBatch { rows: found, reached }) = found else {
             (self.current, self.size) = (Some(((from, to), pending)), BatchSize::default());
             return Ok(Some(Vec::new()));
         };
-        let reached =
-            found.last().filter(|_| found.len() == limit).map(|(entry, ..)| entry.clone());
-        let is_current = |(entry, key, version): (IndexEntry, RowKey, Option<Version>)| {
-            let row =
-                Stored::Committed(version.filter(|_| !source.writes.rows.contains_key(&key))?);
-            (self.definition.entry(key, row.values(&source.relation.record)?) == entry)
-                .then_some((entry, key, row))
+        let is_current = |(entry, key, version): (IndexEntry, RowKey, Version)| {
+            let row = Stored::Committed(version);
+            let own = self.definition.entry(key, row.values(&source.relation.record)?)?;
+            (own == entry && !source.writes.rows.contains_key(&key)).then_some((entry, key, row))
         };
         let mut rows: Vec<Entry> = found.into_iter().filter_map(is_current).collect();
         if let Some(purpose) = source.purpose {
@@ -320,9 +331,13 @@ impl IndexScan {
                 Some(reached) => (&first, values_of(reached)),
                 None => (&first, &last),
             };
-            source.scope.record(purpose, source.number(), 1 + rows.len(), |reads| {
-                reads.values(source.number(), &self.columns, from, to);
-                rows.iter().for_each(|(_, key, _)| reads.range(source.number(), *key, *key));
+            source.scope.record(purpose, number, 1 + rows.len(), |reads| {
+                // The ledger can check ranges only of columns.
+                let Some(columns @ [_, ..]) = self.definition.columns() else {
+                    return reads.all(number);
+                };
+                reads.values(number, columns, from, to);
+                rows.iter().for_each(|(_, key, _)| reads.range(number, *key, *key));
             });
         }
         let count = pending.partition_point(|(entry, ..)| {
@@ -387,22 +402,45 @@ pub(crate) fn find_rows(
         lower: Bound::Unbounded,
         upper: Bound::Unbounded,
     }];
-    let mut scan = RowScan::new(
-        source,
-        Some(Search { columns, ranges, is_ordered: false, is_reversed: false }),
-        env,
-    )?;
-    let (table, wanted, mut found) = (source.table()?, sort_key(wanted), Vec::new());
+    let key = SearchKey::Columns(columns);
+    let search = Search { key, ranges, is_ordered: false, is_reversed: false };
+    let (table, wanted) = (source.table()?, sort_key(wanted));
+    let matches = |row: &[Value]| sort_key(table.values(row, columns)) == wanted;
+    first_rows(RowScan::new(source, Some(search), env)?, source, matches, limit, env)
+}
+
+/// Returns up to `limit` rows that have the `wanted` sort key in an index, without adding to the
+/// read set.
+pub(crate) fn find_rows_in(
+    scope: &Scope,
+    writes: &WriteSet,
+    relation: &Relation,
+    index: IndexDefinition,
+    wanted: &[u8],
+    limit: usize,
+    env: &dyn Environment,
+) -> Result<Vec<LiveRow>> {
+    let writes = writes.holding(relation.record.number);
+    let source = Source { scope, writes, relation, purpose: None };
+    let scan = RowScan::through(index, [entries_with(wanted)].into(), false);
+    first_rows(scan, source, |_| true, limit, env)
+}
+
+fn first_rows(
+    mut scan: RowScan,
+    source: Source<'_>,
+    matches: impl Fn(&[Value]) -> bool,
+    limit: usize,
+    env: &dyn Environment,
+) -> Result<Vec<LiveRow>> {
+    let (record, mut found) = (&source.relation.record, Vec::new());
     while found.len() < limit
         && let Some(batch) = scan.next_batch(source)?
     {
         env.check_interrupt()?;
-        let matches = |row: &Stored| {
-            row.values(&relation.record)
-                .is_some_and(|row| sort_key(table.values(row, columns)) == wanted)
-        };
-        let rows = batch.into_iter().filter(|(_, row)| matches(row)).take(limit - found.len());
-        found.extend(rows.filter_map(|(key, row)| row.into_live(key, &relation.record)));
+        let rows = batch.into_iter().filter(|(_, row)| row.values(record).is_some_and(&matches));
+        let rows = rows.take(limit - found.len());
+        found.extend(rows.filter_map(|(key, row)| row.into_live(key, record)));
     }
     Ok(found)
 }

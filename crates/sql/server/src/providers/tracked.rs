@@ -20,6 +20,7 @@ use super::read_rows::StateTable;
 use super::rows::{RowTable, WALLET_AND_TOKEN};
 use super::scope::{Scope, scope_of};
 use crate::error::{Result, SqlResultExt as _};
+use kanjo_mvcc::ScanOptions;
 use kanjo_sql_engine::catalog::{
     self, Cursor, IndexScan, Privilege, RowLock, RowSearch, ScanRequest, TableSchema,
 };
@@ -113,8 +114,9 @@ fn log_dependence(schema: &TableSchema, alternatives: &[IndexScan]) -> Option<De
 
 /// Returns the keys of the tokens that do not exist yet.
 fn future_tokens(scope: &Scope) -> Result<Range> {
-    let all = Bound::Included(RowKey::MAX);
-    let (last, _) = scope.snapshot.scan_back(Table::Tokens, all, RowKey::MIN, 1).sql()?;
+    let (all, options) =
+        (Bound::Unbounded, ScanOptions { is_reversed: true, skips_deleted: false });
+    let (last, _) = scope.snapshot.scan_with(Table::Tokens, all, RowKey::MIN, 1, options).sql()?;
     let last = last.first().and_then(|(key, _)| key.0.0.first_chunk().copied());
     let next = last.map_or(0, |last| u32::from_be_bytes(last).saturating_add(1));
     Ok((RowKey::token(TokenId(next)), RowKey::token(TokenId(u32::MAX))))

@@ -37,7 +37,7 @@ use kanjo_sql_types::Timestamp;
 use kanjo_types::{TransactionId, UserId};
 use locks::HeldLocks;
 use memory::SessionMemory;
-use notice::Severity;
+pub(crate) use notice::Severity;
 use parking_lot::Mutex;
 use settings::{Settings, SettingsState};
 use std::sync::mpsc::{self, RecvTimeoutError};

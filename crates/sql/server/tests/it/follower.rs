@@ -1,20 +1,22 @@
 //! The follower against a real node: snapshots under load, read-your-writes, and node restarts.
 
-use crate::common::node::{FIRST_BALANCE, Node, VOTE_SECRET, key, replica_auth};
+use crate::common::node::{FIRST_BALANCE, Node, VOTE_SECRET, key, replica_auth, store_in};
 use crate::common::text;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::feed::{BATCH_BLOCKS_MAX, PAGE_ROWS_MAX};
 use kanjo_client::{Client, TransactionBuilder};
-use kanjo_mvcc::{MvccStore, Version};
-use kanjo_sql_server::{FollowError, Follower, RowMemory};
+use kanjo_mvcc::Version;
+use kanjo_sql_server::{FollowError, Follower, Progress};
 use kanjo_types::genesis::GenesisWallet;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::Operation;
 use kanjo_types::{Amount, Genesis, TokenId, WalletId};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 type Rows = BTreeMap<(u8, RowKey), Version>;
@@ -40,7 +42,7 @@ fn pay_bob(node: &Node) -> u64 {
 /// Starts a ledger in `data` at the address of `node`, which is stopped, with its SQL server's key.
 fn start_in_place_of(
     node: &Node,
-    data: &std::path::Path,
+    data: &Path,
     genesis: &Genesis,
     listen: &str,
 ) -> kanjo_node::RunningNode {
@@ -50,7 +52,7 @@ fn start_in_place_of(
 }
 
 /// Creates a ledger in `data`, and starts its node at `listen`.
-fn start(data: &std::path::Path, genesis: &Genesis, listen: &str) -> kanjo_node::RunningNode {
+fn start(data: &Path, genesis: &Genesis, listen: &str) -> kanjo_node::RunningNode {
     kanjo_node::persist::data::create(data, genesis, VOTE_SECRET).unwrap();
     let mut config = kanjo_node::Config::new(data);
     config.listen = listen.parse().unwrap();
@@ -97,15 +99,22 @@ fn wait_for_failure(follower: &Follower) -> FollowError {
     }
 }
 
-#[test]
-fn a_snapshot_taken_under_load_equals_the_ledger() {
-    const WALLETS: u64 = 2 * PAGE_ROWS_MAX as u64;
+const WALLETS: u64 = 2 * PAGE_ROWS_MAX as u64;
+
+/// Returns a genesis whose rows fill several pages of the feed.
+fn large_genesis() -> Genesis {
     let mut genesis = Node::start().genesis().clone();
     genesis.wallets.extend((1..=WALLETS).map(|number| GenesisWallet {
         owner: "bob".to_owned(),
         number,
         balances: [("JPY".to_owned(), Amount(1))].into(),
     }));
+    genesis
+}
+
+#[test]
+fn a_snapshot_taken_under_load_equals_the_ledger() {
+    let genesis = large_genesis();
     let (chain, bob) = (genesis.chain_id(), genesis.user_id("bob").unwrap());
     let dir = tempfile::tempdir().unwrap();
     let node = start(&dir.path().join("data"), &genesis, "127.0.0.1:0");
@@ -122,11 +131,9 @@ fn a_snapshot_taken_under_load_equals_the_ledger() {
         });
         // Continue until the ledger has moved during three of the snapshots.
         let (mut copies, mut last) = (Vec::new(), None);
-        for _ in 0..100 {
-            let before = node.height();
-            let Ok(follower) = Follower::start(&url, &auth, chain, RowMemory::UNLIMITED) else {
-                break;
-            };
+        for number in 0..100 {
+            let (before, store) = (node.height(), store_in(dir.path().join(number.to_string())));
+            let Ok(follower) = Follower::start(&url, &auth, chain, &store, &|_| {}) else { break };
             let copy = rows_of(&follower);
             copies.extend((copy.0 > before + 1).then_some(copy));
             last = Some(follower);
@@ -199,7 +206,7 @@ async fn a_node_of_another_ledger_stops_the_follower() {
     assert!(matches!(wait_for_failure(&node.follower), FollowError::OtherChain { .. }));
     let auth = replica_auth(&node.data());
     let (url, chain) = (format!("http://{listen}"), node.genesis().chain_id());
-    let refused = Follower::start(&url, &auth, chain, RowMemory::UNLIMITED);
+    let refused = Follower::start(&url, &auth, chain, &store_in(dir.path().join("rows")), &|_| {});
     assert!(matches!(refused, Err(FollowError::OtherChain { .. })));
     impostor.stop().unwrap();
 }
@@ -235,32 +242,75 @@ async fn a_node_with_another_history_stops_the_follower() {
     restored.stop().unwrap();
 }
 
-#[test]
-fn row_counts_refuse_a_ledger_before_it_is_loaded() {
-    let node = Node::start();
-    let (auth, store) = (replica_auth(&node.data()), node.follower.store());
-    let least = |table| store.rows(table) * MvccStore::row_bytes_min(table);
-    let needed: usize = Table::ALL.into_iter().map(least).sum();
-    // The heap stays empty, so only the estimate can refuse.
-    let follow = |bytes_max| {
-        let memory = RowMemory { bytes_max, heap_bytes: || 0 };
-        Follower::start(&node.url(), &auth, node.genesis().chain_id(), memory)
-    };
-    let refused = follow(needed - 1).err();
-    assert!(matches!(refused, Some(FollowError::OutOfMemory { bytes }) if bytes == needed));
-    follow(needed).unwrap();
+/// Starts a follower of `node` on the store in `directory`, and returns whether it copied rows.
+fn follow(node: &Node, directory: &Path) -> (Follower, bool) {
+    let (auth, chain, steps) =
+        (replica_auth(&node.data()), node.genesis().chain_id(), RefCell::new(vec![]));
+    let report = |step| steps.borrow_mut().push(step);
+    let follower =
+        Follower::start(&node.url(), &auth, chain, &store_in(directory.into()), &report).unwrap();
+    let (height, rows) = rows_of(&follower);
+    assert_eq!(height, node.node.as_ref().unwrap().height());
+    assert!(rows == replay(&follower, height), "the rows differ at height {height}");
+    (follower, steps.take().iter().any(|step| matches!(step, Progress::Copying { .. })))
 }
 
 #[test]
-fn the_memory_of_statements_does_not_stop_the_follower() {
-    static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
-    let node = Node::start();
-    let memory = RowMemory { bytes_max: 1 << 20, heap_bytes: || HEAP_BYTES.load(Ordering::SeqCst) };
-    let auth = replica_auth(&node.data());
-    let follower = Follower::start(&node.url(), &auth, node.genesis().chain_id(), memory).unwrap();
-    HEAP_BYTES.store(1 << 30, Ordering::SeqCst);
-    // The memory is checked between the two blocks.
-    for _ in 0..2 {
-        assert!(follower.store().wait_for_height(pay_bob(&node), Duration::from_mins(1)));
+fn a_start_continues_at_the_cursor_of_its_store() {
+    let (node, rows) = (Node::start(), tempfile::tempdir().unwrap());
+    assert!(follow(&node, rows.path()).1);
+    for payments in [0, 3] {
+        (0..payments).for_each(|_| _ = pay_bob(&node));
+        assert!(!follow(&node, rows.path()).1);
+    }
+}
+
+#[test]
+fn an_interrupted_copy_continues_with_its_next_page() {
+    let (genesis, dir) = (large_genesis(), tempfile::tempdir().unwrap());
+    let node = start(&dir.path().join("data"), &genesis, "127.0.0.1:0");
+    let (url, auth) =
+        (format!("http://{}", node.address()), replica_auth(&dir.path().join("data")));
+    let (store, counts) = (store_in(dir.path().join("rows")), RefCell::new(Vec::new()));
+    let copy = |rows_max: u64| {
+        Follower::start(&url, &auth, genesis.chain_id(), &store, &|step| {
+            let Progress::Copying { done, .. } = step else { return };
+            counts.borrow_mut().push(done);
+            assert!(done < rows_max, "interrupted");
+        })
+    };
+    assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| copy(WALLETS))).is_err());
+    let copied = counts.take().pop();
+    let bob = genesis.user_id("bob").unwrap();
+    let wallets = (1..=8).map(|number| WalletId::derive(genesis.chain_id(), bob, number));
+    let height = pay(&Client::new(&url).unwrap(), &genesis, wallets);
+    let follower = copy(u64::MAX).unwrap();
+    assert_eq!(counts.take().first().copied(), copied);
+    assert!(rows_of(&follower) == (height, replay(&follower, height)));
+    node.stop().unwrap();
+}
+
+#[test]
+fn the_rows_are_copied_again_after_damage_a_restore_and_another_history() {
+    let (mut node, rows) = (Node::start(), tempfile::tempdir().unwrap());
+    pay_bob(&node);
+    // It waits for the first follower to close the store.
+    drop(follow(&node, rows.path()));
+    drop(kanjo_mvcc::MvccStore::open(rows.path(), Default::default()).unwrap());
+    for table in std::fs::read_dir(rows.path().join("tree/tables")).unwrap() {
+        std::fs::write(table.unwrap().path(), "damaged").unwrap();
+    }
+    assert!(follow(&node, rows.path()).1);
+
+    let config = node.stop_node();
+    kanjo_node::backup::confirm(&config.data, None).unwrap();
+    node.node = Some(kanjo_node::start(config).unwrap());
+    assert!(follow(&node, rows.path()).1);
+
+    // The same genesis, and other blocks.
+    let others = [Node::start(), Node::start()];
+    for (other, payments) in others.iter().zip([2, 5]) {
+        (0..payments).for_each(|_| _ = pay_bob(other));
+        assert!(follow(other, rows.path()).1);
     }
 }

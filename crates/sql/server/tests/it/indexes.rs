@@ -40,7 +40,10 @@ impl Generator {
     fn condition(&mut self) -> String {
         let column = Self::COLUMNS[self.below(4) as usize];
         let (first, second) = (self.value(column), self.value(column));
-        match self.below(7) as usize {
+        match self.below(10) as usize {
+            7 => format!("{column} IS NULL"),
+            8 => format!("upper(name) = upper({})", self.value("name")),
+            9 => format!("a + no > {}", self.value("no")),
             5 => format!("{column} IN ({first}, {second})"),
             6 => format!("{column} BETWEEN {first} AND {second}"),
             operator => format!("{column} {} {first}", ["=", "<", "<=", ">", ">="][operator]),
@@ -86,7 +89,9 @@ async fn a_search_finds_what_a_scan_finds_in_old_snapshots_and_with_own_writes()
     let remote = node.second_server();
     let (writer, reader) = (remote.connect("alice").await, node.connect("alice").await);
     let schema = "CREATE TABLE t (name text, no int, a int, b numeric, PRIMARY KEY (name, no));
-        CREATE INDEX ON t (a, b); CREATE INDEX ON t (b); CREATE INDEX ON t (no)";
+        CREATE INDEX ON t (a, b); CREATE INDEX ON t (b); CREATE INDEX ON t (no);
+        CREATE INDEX ON t (upper(name), no); CREATE INDEX ON t ((a + no));
+        CREATE INDEX ON t (no) WHERE a IS NULL; CREATE INDEX ON t (b) WHERE a > 2";
     run(&writer, schema).await;
     let scan = "SELECT * FROM (TABLE t OFFSET 0) t WHERE no = 1 ORDER BY a LIMIT 1";
     assert!(explain(&writer, scan).await.contains("Seq Scan"));
@@ -108,6 +113,45 @@ async fn a_search_finds_what_a_scan_finds_in_old_snapshots_and_with_own_writes()
         }
     }
     assert!(searches > 150, "{searches} of the queries used an index");
+}
+
+#[tokio::test]
+async fn expression_and_partial_indexes_serve_the_conditions_that_match_them() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    let schema = "CREATE TABLE people (id int PRIMARY KEY, email text, greeted date, state text, n int);
+        INSERT INTO people SELECT g, 'P' || g, CASE WHEN g <> 7 THEN date '2026-01-01' END,
+            CASE WHEN g % 100 = 0 THEN 'new' ELSE 'done' END, g - 1 FROM generate_series(1, 500) g;
+        CREATE UNIQUE INDEX by_email ON people (lower(email)); CREATE INDEX by_day ON people (greeted);
+        CREATE INDEX waiting ON people (id) WHERE state = 'new'; CREATE INDEX shares ON people ((1000 / n))";
+    run(&alice, schema).await;
+    for (condition, index, result) in [
+        ("lower(email) = 'p77'", "by_email", "77"),
+        ("greeted IS NULL", "by_day", "7"),
+        ("state = 'new' ORDER BY id LIMIT 1", "waiting", "100"),
+        ("state IN ('new', 'done') ORDER BY id LIMIT 1", "people_pkey", "1"),
+        ("n > 0 AND 1000 / n = 500", "shares", "3"),
+    ] {
+        let sql = format!("SELECT id FROM people WHERE {condition}");
+        let plan = explain(&alice, &sql).await;
+        assert!(plan.contains(&format!("using {index} on")), "{sql}\n{plan}");
+        assert_eq!(one(&alice, &sql).await, result, "{sql}");
+    }
+    assert_eq!(code(&alice, "INSERT INTO people (id, email) VALUES (0, 'p9')").await, "23505");
+
+    // A scan for the duplicate would have read the other session's row too.
+    let other = node.connect("alice").await;
+    run(
+        &alice,
+        "BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO people (id, email) VALUES (-1, 'a')",
+    )
+    .await;
+    run(&alice, "SELECT FROM people WHERE lower(email) = 'c'").await;
+    run(&other, "INSERT INTO people (id, email) VALUES (-2, 'b')").await;
+    run(&alice, "COMMIT; BEGIN ISOLATION LEVEL SERIALIZABLE").await;
+    run(&alice, "UPDATE people SET n = 1 WHERE id = 1 AND NOT EXISTS (SELECT FROM people WHERE lower(email) = 'c')").await;
+    run(&other, "INSERT INTO people (id, email) VALUES (-3, 'C')").await;
+    assert_eq!(code(&alice, "COMMIT").await, "40001");
 }
 
 /// Creates `rows` orders with a line each.

@@ -5,26 +5,26 @@
 //!
 //! # Invariants
 //! - Cloning takes constant time, so that every statement and savepoint can keep its own version.
-//! - `indexes` holds exactly the live pending rows, for each list of columns by which their table
-//!   is searched.
+//! - `indexes` holds exactly the live pending rows, for each index that their table declares.
 
 use super::TemporaryRelations;
 use super::memory::{Reservation, UncommittedMemory};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{Catalog, Relation};
 use imbl::{OrdMap, OrdSet, Vector};
+use kanjo_mvcc::{IndexDefinition, IndexEntry};
 use kanjo_types::record::RowKey;
-use kanjo_types::relation::{Definition, Index, RelationKind, RelationRecord};
-use kanjo_types::row::{Value, relation_bounds, relation_of_key, sort_key};
+use kanjo_types::relation::{Definition, RelationKind, RelationRecord};
+use kanjo_types::row::{Value, relation_bounds, relation_of_key};
 use kanjo_types::transaction::{OPERATIONS_MAX, Operation};
 use kanjo_types::{Date, Hash, RelationId, UserId, codec};
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-/// The memory of a pending row apart from its values, and of an index entry apart from its key, in
-/// bytes.
+/// The memory of a pending row apart from its values, and of an index entry apart from its content,
+/// in bytes.
 const ROW_BYTES: usize = 160;
-const ENTRY_BYTES: usize = 96;
+const ENTRY_BYTES: usize = 64;
 
 /// The pending state of one row.
 #[derive(Debug, Clone)]
@@ -35,8 +35,8 @@ pub(crate) struct PendingWrite {
     pub values: Option<Arc<Vec<Value>>>,
 }
 
-/// Pending rows by the [`sort_key`] of some columns.
-type PendingIndex = (Arc<[u16]>, OrdSet<(Vec<u8>, RowKey)>);
+/// The entries of pending rows in an index.
+type PendingIndex = (Arc<IndexDefinition>, OrdSet<IndexEntry>);
 
 /// All pending changes of a transaction.
 #[derive(Debug, Clone, Default)]
@@ -72,30 +72,23 @@ pub(crate) fn next_row_id() -> Value {
     Value::Uuid((u128::from(counter) << 64 | u128::from(*PROCESS)).to_be_bytes())
 }
 
-/// Returns empty indexes for the columns of a table's constraints and declared indexes.
 fn empty_indexes(definition: &Definition) -> Vec<PendingIndex> {
-    let unique = definition.unique_keys().map(|(_, key)| key.columns.clone());
-    let foreign = definition.foreign_keys().map(|(_, key)| key.columns.clone());
-    let declared = definition.indexes.iter().map(Index::leading_columns);
-    let all: BTreeSet<Vec<u16>> = unique.chain(foreign).chain(declared).collect();
-    let needed =
-        all.into_iter().filter(|columns| !columns.is_empty() && *columns != definition.key);
-    needed.map(|columns| (columns.into(), OrdSet::new())).collect()
+    let declared = IndexDefinition::of_table(definition).into_iter();
+    declared.map(|index| (index.into(), OrdSet::new())).collect()
 }
 
 /// Adds a row to the indexes or removes it, and returns the memory that it takes.
 fn index_row(
     indexes: &mut [PendingIndex],
-    definition: &Definition,
     key: RowKey,
     pending: &PendingWrite,
     is_present: bool,
 ) -> usize {
     let Some(values) = &pending.values else { return ROW_BYTES };
     let mut bytes = ROW_BYTES + values.iter().map(Value::memory_bytes).sum::<usize>();
-    for (columns, entries) in indexes {
-        let entry = (sort_key(definition.values(values, columns)), key);
-        bytes += ENTRY_BYTES + entry.0.len();
+    for (index, entries) in indexes {
+        let Some(entry) = index.entry(key, values) else { continue };
+        bytes += ENTRY_BYTES + entry.len();
         drop(if is_present { entries.insert(entry) } else { entries.remove(&entry) });
     }
     bytes
@@ -174,29 +167,21 @@ impl WriteSet {
         with_rows.chain(self.relations.keys()).copied().collect()
     }
 
-    /// Returns the keys of the live pending rows whose [`sort_key`] in `columns` is from `from` to
-    /// `to`, or begins with `to`. They come in no particular order. This is a scan of the table's
-    /// pending rows, unless `columns` lead a constraint or index other than the row key.
+    /// Returns the keys of pending rows, among which are all whose entry in an index is from `from`
+    /// to before `to`. Unless the table declares that index, these are all its pending rows.
     pub(crate) fn rows_by(
         &self,
-        relation: &Relation,
-        columns: &[u16],
+        relation: RelationId,
+        index: &IndexDefinition,
         from: &[u8],
         to: &[u8],
     ) -> Vec<RowKey> {
-        let number = relation.record.number;
-        let is_within = |key: &[u8]| key <= to || key.starts_with(to);
-        let mut indexes = self.indexes.get(&number).into_iter().flatten();
-        if let Some((_, entries)) = indexes.find(|(indexed, _)| indexed.starts_with(columns)) {
-            let entries = entries.range((from.to_vec(), RowKey::MIN)..);
-            return entries.take_while(|(key, _)| is_within(key)).map(|(_, row)| *row).collect();
-        }
-        let matches = |pending: &PendingWrite| {
-            let row = pending.values.as_ref().zip(relation.record.kind.rows());
-            let key = row.map(|(values, definition)| sort_key(definition.values(values, columns)));
-            key.is_some_and(|key| from <= &key[..] && is_within(&key))
+        let mut indexes = self.indexes.get(&relation).into_iter().flatten();
+        let Some((_, entries)) = indexes.find(|(declared, _)| **declared == *index) else {
+            return self.rows_of(relation).map(|(key, _)| *key).collect();
         };
-        self.rows_of(number).filter(|(_, pending)| matches(pending)).map(|(key, _)| *key).collect()
+        let entries = entries.range(IndexEntry::from(from)..IndexEntry::from(to));
+        entries.map(|entry| RowKey(Hash(entry.last_chunk().copied().unwrap_or_default()))).collect()
     }
 
     /// Records the new values of a row of a table or sequence, or its deletion. `before` is the
@@ -214,13 +199,13 @@ impl WriteSet {
         let indexes = self.indexes.entry(number).or_insert_with(|| empty_indexes(definition));
         let mut pending = PendingWrite { before, values };
         if let Some(old) = self.rows.get(&key) {
-            self.bytes = self.bytes.saturating_sub(index_row(indexes, definition, key, old, false));
+            self.bytes = self.bytes.saturating_sub(index_row(indexes, key, old, false));
             pending.before = old.before;
         }
         if pending.before.is_zero() && pending.values.is_none() {
             self.rows.remove(&key);
         } else {
-            self.bytes += index_row(indexes, definition, key, &pending, true);
+            self.bytes += index_row(indexes, key, &pending, true);
             self.rows.insert(key, pending);
         }
         self.reservation.grow_to(self.bytes)
@@ -294,18 +279,17 @@ impl WriteSet {
         let Some(old) = self.indexes.remove(&number) else { return };
         let mut indexes = empty_indexes(definition);
         let removed = old.iter().filter(|(indexed, _)| indexes.iter().all(|(it, _)| it != indexed));
-        let freed =
-            removed.flat_map(|(_, entries)| entries).map(|(key, _)| ENTRY_BYTES + key.len());
+        let freed = removed.flat_map(|(_, entries)| entries).map(|it| ENTRY_BYTES + it.len());
         self.bytes = self.bytes.saturating_sub(freed.sum());
-        for (columns, entries) in &mut indexes {
-            if let Some((_, kept)) = old.iter().find(|(indexed, _)| indexed == columns) {
+        for (index, entries) in &mut indexes {
+            if let Some((_, kept)) = old.iter().find(|(indexed, _)| indexed == index) {
                 entries.clone_from(kept);
                 continue;
             }
             let live =
                 self.rows_of(number).filter_map(|(key, row)| Some((*key, row.values.as_ref()?)));
-            entries.extend(live.map(|(key, row)| (sort_key(definition.values(row, columns)), key)));
-            self.bytes += entries.iter().map(|(key, _)| ENTRY_BYTES + key.len()).sum::<usize>();
+            entries.extend(live.filter_map(|(key, row)| index.entry(key, row)));
+            self.bytes += entries.iter().map(|it| ENTRY_BYTES + it.len()).sum::<usize>();
         }
         self.indexes.insert(number, indexes);
     }

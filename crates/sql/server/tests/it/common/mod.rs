@@ -7,7 +7,7 @@ pub mod mirror;
 pub mod node;
 pub mod text;
 
-use kanjo_mvcc::{LogError, LogSource, MvccStore, RetirementBatch, Version};
+use kanjo_mvcc::{Changes, LogError, LogSource, MvccStore, RetirementBatch, Version};
 use kanjo_sql_server::{Limits, Roles, Service, SqlServer, serve};
 use kanjo_types::block::{Certificate, Header};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord, WalletRecord, WalletStateRecord};
@@ -163,20 +163,20 @@ impl TestServer {
 }
 
 pub fn test_server(limits: Limits) -> TestServer {
-    let view = Arc::new(MvccStore::new(kanjo_mvcc::Limits::default()));
+    let view = Arc::new(MvccStore::in_memory(kanjo_mvcc::Limits::default()));
     let log = Arc::new(MemoryLog::default());
     let mut records = vec![token(1, "JPY", 0), token(2, "EUR", 2), token(3, "FINE", 30)];
     for number in 0..WALLETS {
         records.push(wallet_record(number));
         records.push(state(number, 1, INITIAL_BALANCE, Hash::ZERO));
     }
-    for record in &records {
-        let (table, key) = record.table_and_key().unwrap();
-        let at = Location { height: 0, position: 0 };
-        view.load(table, key, Version::from_record(record, record.hash(), at).unwrap());
-    }
+    let rows = records.iter().map(|record| {
+        let ((table, key), at) = (record.table_and_key().unwrap(), Location::default());
+        (table, key, Version::from_record(record, record.hash(), at).unwrap())
+    });
+    view.load(Changes { rows: rows.collect(), ..Changes::default() }).unwrap();
     log.0.lock().insert(0, Arc::new(block(0, &records)));
-    view.start(0);
+    view.start(0).unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let service = Service {
         store: Arc::clone(&view),
@@ -200,7 +200,7 @@ impl TestServer {
             let version = Version::from_record(&record, record.hash(), at).unwrap();
             (Table::WalletStates, RowKey::wallet_state(wallet(*number), TokenId(1)), version)
         });
-        self.view.apply(height, rows.collect::<Vec<_>>());
+        self.view.apply(height, Changes { rows: rows.collect(), ..Changes::default() }).unwrap();
         self.log.0.lock().insert(height, Arc::new(block(height, &[])));
     }
 

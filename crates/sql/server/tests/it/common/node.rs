@@ -5,7 +5,9 @@ use kanjo_access::handshake::Authenticator;
 use kanjo_auth::{AuthDir, LocalApi};
 use kanjo_client::{Client, ClientAuth};
 use kanjo_node::{Config, RunningNode};
-use kanjo_sql_server::{Follower, Limits, Role, Roles, Service, SqlServer, serve_with_auth};
+use kanjo_sql_server::{
+    Follower, Limits, Role, Roles, Service, SqlServer, StoreConfig, StoreLimits, serve_with_auth,
+};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
@@ -75,6 +77,11 @@ fn business_genesis() -> Genesis {
 pub fn replica_auth(data: &std::path::Path) -> ClientAuth {
     let dir = AuthDir::of(data);
     LocalApi::read(&dir).unwrap().auth(&dir.sql_key()).unwrap()
+}
+
+/// Returns the settings of a store whose buffer is so small that the tests read from its files too.
+pub fn store_in(directory: std::path::PathBuf) -> StoreConfig {
+    StoreConfig { directory, limits: StoreLimits { buffer_bytes: 256 << 10, ..Default::default() } }
 }
 
 /// A node and its SQL server, both stopped on drop.
@@ -160,9 +167,9 @@ impl Node {
         let url = format!("http://{}", node.address());
         let auth = replica_auth(&dir.path().join("data"));
         let client = Client::with_auth(&url, kanjo_client::Limits::default(), &auth).unwrap();
-        let follower =
-            Follower::start(&url, &auth, node.chain(), kanjo_sql_server::RowMemory::UNLIMITED)
-                .unwrap();
+        // The follower of an earlier server may not have closed its store yet.
+        let store = store_in(tempfile::tempdir_in(dir.path()).unwrap().keep());
+        let follower = Follower::start(&url, &auth, node.chain(), &store, &|_| {}).unwrap();
         let mut roles = Roles::default();
         for (seed, name) in (1u8..).zip(USERS) {
             let role = |user| Role { user, key: Some(Arc::new(key(seed).into())) };
