@@ -245,6 +245,23 @@ fn references_link_to_records_as_of_the_end_of_the_transaction() {
 }
 
 #[test]
+fn only_an_operator_puts_a_relation_into_the_schema_of_grants() {
+    let mut genesis = empty_genesis();
+    genesis.rules.open_tokens = true;
+    for (mut bench, expected) in
+        [(Fixture::with(genesis), ResultCode::NotPermitted), (Fixture::new(), ResultCode::Ok)]
+    {
+        let (schema, kind) = (ACL_SCHEMA.to_owned(), RelationKind::View(View::default()));
+        let moved = RelationChange::Rename { schema: schema.clone(), name: "users".to_owned() };
+        assert_eq!(bench.run(vec![create("t", definition())]).result, ResultCode::Ok);
+        assert_eq!(bench.run(vec![bench.define(moved)]).result, expected);
+        let change = Box::new(RelationChange::Create { schema, name: "wallets".to_owned(), kind });
+        let created = Operation::Define { relation: None, expected: Hash::ZERO, change };
+        assert_eq!(bench.run(vec![created]).result, expected);
+    }
+}
+
+#[test]
 fn one_transaction_creates_a_thousand_tables_that_reference_each_other() {
     let table = |number: u32| {
         let mut definition = definition();

@@ -30,6 +30,9 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum number of relations in a ledger, not counting dropped ones.
 pub const RELATIONS_MAX: u32 = 4_096;
+/// The schema whose relations carry the grants on the built-in tables of the same names. Only
+/// operators can define them, whoever owns them.
+pub const ACL_SCHEMA: &str = "kanjo_acl";
 /// The highest relation id. The id of a dropped relation is never used again.
 pub const RELATION_ID_MAX: u32 = 65_536;
 /// Maximum length of a schema, relation, column, constraint or index name, in bytes.

@@ -16,8 +16,8 @@ use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::Table;
 use kanjo_types::relation::{
-    COMMENT_BYTES_MAX, Definition, RELATION_ID_MAX, RELATIONS_MAX, RIGHT_REFERENCE, RelationChange,
-    RelationKind, RelationRecord, check_table_grants,
+    ACL_SCHEMA, COMMENT_BYTES_MAX, Definition, RELATION_ID_MAX, RELATIONS_MAX, RIGHT_REFERENCE,
+    RelationChange, RelationKind, RelationRecord, check_table_grants,
 };
 use kanjo_types::{Hash, RelationId};
 
@@ -85,7 +85,11 @@ fn changed_relation(
     change: &RelationChange,
 ) -> Result<RelationRecord, ResultCode> {
     let record = current_relation(tx, number)?;
-    if !tx.signed_by(&record.owner) {
+    let is_authorized = match record.schema == ACL_SCHEMA {
+        true => tx.settings().is_operator(&tx.author()),
+        false => tx.signed_by(&record.owner),
+    };
+    if !is_authorized {
         return Err(ResultCode::NotPermitted);
     }
     match change {

@@ -1,5 +1,5 @@
-//! Checks of the relations that a transaction defined, as they are at its end: names are unique,
-//! and every foreign key has a key to reference.
+//! Checks of the relations that a transaction defined, as they are at its end: names are unique
+//! and permitted, and every foreign key has a key to reference.
 
 use crate::ops::tables::{Failure, check_unlocked, latest_relation};
 use crate::state::relations::{possible_rows, working_kind, working_rows};
@@ -7,7 +7,9 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work::CONSTRAINT_KEY;
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::relation::{Constraint, Definition, ForeignKey, RelationKind, RelationRecord};
+use kanjo_types::relation::{
+    ACL_SCHEMA, Constraint, Definition, ForeignKey, RelationKind, RelationRecord,
+};
 use std::collections::BTreeSet;
 
 /// A foreign key to some table, and the table that has it.
@@ -24,6 +26,9 @@ pub(super) fn check_definitions(tx: &Transaction<'_>) -> Result<(), Failure> {
     for number in tx.writes.relations.relations.keys() {
         let Some(record) = latest_relation(tx, *number) else { continue };
         let failure = |code| Failure::new(code, *number);
+        if record.schema == ACL_SCHEMA && !tx.settings().is_operator(&tx.author()) {
+            return Err(failure(ResultCode::NotPermitted));
+        }
         if !record.dropped
             && (!names.insert((&record.schema, &record.name)) || is_name_taken(tx, record))
         {
