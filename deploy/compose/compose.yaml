@@ -81,7 +81,7 @@ services:
 
   sql:
     <<: *server
-    command: sql serve --data /data --sql 0.0.0.0:5433 --sql-tls-cert auth/tls.crt --sql-tls-key auth/tls.key
+    command: sql serve --data /data --sql 0.0.0.0:5433 --sql-writes --sql-tls-cert auth/tls.crt --sql-tls-key auth/tls.key
     environment:
       KANJO_NODE: https://a:8480,https://b:8480,https://c:8480
       KANJO_TLS_CA: auth/ca.crt

@@ -10,12 +10,12 @@ upgrade() { helm upgrade bank $chart --reuse-values --wait --timeout 10m "$@"; }
 import_images() { for archive in "$1"/*.oci.tar; do ctr images import "$archive"; done; }
 status() { kanjo cluster status --json | jq -er "$1"; }
 has_voters() { status "[.nodes[] | select(.status == \"voting\" and .allowed)] | length == $1"; }
-has_replicas() { kubectl get deployment "bank-$1" -o json | jq -e ".status.readyReplicas $2"; }
+has_replicas() { kubectl get "$1" -o json | jq -e ".status.readyReplicas $2"; }
 volume_of() { echo "/var/lib/cluster/$(kubectl get pvc "$1" -o jsonpath='{.spec.volumeName}')"; }
 sql() {
     local namespace=${KANJO_NODE##*.}
     PGPASSWORD=$(cat site/auth/sql.password) psql -Atc "$1" \
-        "host=bank-sql.${namespace%:*} port=5433 dbname=kanjo user=auditor sslmode=verify-full sslrootcert=site/auth/ca.crt"
+        "host=bank-${2:-sql}.${namespace%:*} port=5433 dbname=kanjo user=auditor sslmode=verify-full sslrootcert=site/auth/ca.crt"
 }
 has_all_payments() {
     prints '^1$' sql "SELECT count(*) FROM balances WHERE amount = 12.5 + $(wc -l < paid)"
@@ -51,7 +51,7 @@ ledger.operators={alice} does not match
 ledger.threshold=2 exceeds the number
 ledger.finality=byzantine at least 4
 gateway.minReplicas=9 exceeds maxReplicas
-sql.resources.requests.cpu=null requests.cpu
+gateway.resources.requests.cpu=null requests.cpu
 members.seLinuxLevel=high does not match
 members.appArmor=true,members.seLinuxLevel=s0:c1\\,c2 only one of
 services.site.kind=events reserved
@@ -92,7 +92,8 @@ prepare() {
     cat > values.yaml << END
 members: { antiAffinity: preferred, resources: { requests: { cpu: 100m } } }
 gateway: { minReplicas: 1, maxReplicas: 1, resources: { requests: { cpu: 20m } } }
-sql: { maxReplicas: 1, resources: { requests: { cpu: 30m } } }
+sql: { resources: { requests: { cpu: 30m } } }
+sqlReaders: { resources: { requests: { cpu: 30m } } }
 END
 }
 
@@ -228,24 +229,25 @@ replace_a_member() {
 scale_up() {
     local reader
     touch reading
-    while [ -e reading ]; do sql 'SELECT count(*) FROM transactions' > /dev/null; sleep 0.3; done &
+    while [ -e reading ]; do sql 'SELECT count(*) FROM transactions' sql-readers > /dev/null; sleep 0.3; done &
     reader=$!
-    retry has_replicas gateway '> 1'
-    retry has_replicas sql '> 1'
+    retry has_replicas deployment/bank-gateway '> 1'
+    retry has_replicas statefulset/bank-sql-readers '> 1'
     kubectl get hpa
     rm reading
     wait $reader
 }
 
 scale_down() {
-    retry has_replicas gateway '== 1'
-    retry has_replicas sql '== 1'
+    retry has_replicas deployment/bank-gateway '== 1'
+    retry has_replicas statefulset/bank-sql-readers '== 1'
     kubectl get hpa
 }
 
 autoscale() {
     start_metrics_server
-    upgrade --set gateway.maxReplicas=3,sql.maxReplicas=2
+    upgrade --set gateway.maxReplicas=3,sqlReaders.minReplicas=1,sqlReaders.maxReplicas=2
+    retry prints '^t$' sql 'SELECT pg_is_in_recovery()' sql-readers
     PAUSE_S=0 while_paying scale_up
     PAUSE_S=3 while_paying scale_down
 }

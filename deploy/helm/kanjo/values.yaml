@@ -109,14 +109,27 @@ trustedProxies:
   # The header to which they append the client's address: x-forwarded-for or forwarded.
   header: x-forwarded-for
 
-# Like gateway. Set both numbers of replicas to 0 to run no SQL server.
+# The one SQL server that writes. Its volume has its audit log, the daily totals of its roles, and a copy
+# of the ledger's current rows.
 sql:
-  minReplicas: 1
-  maxReplicas: 4
-  targetCpuPercent: 70
+  enabled: true
+  storage: 20Gi
   serviceType: ClusterIP
   serviceAnnotations: {}
   hosts: []
+  args: []
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+
+# Further SQL servers, which only read, with the logins and the certificate of sql. They scale like gateway,
+# and each has a volume.
+sqlReaders:
+  minReplicas: 0
+  maxReplicas: 0
+  targetCpuPercent: 70
+  storage: 20Gi
+  serviceType: ClusterIP
+  serviceAnnotations: {}
   args: []
   resources:
     requests: { cpu: 100m, memory: 256Mi }

@@ -146,7 +146,11 @@ projected:
 
 {{/* The DNS names of a Service. Takes (list $ COMPONENT), and returns a JSON list. */}}
 {{- define "kanjo.serviceHosts" -}}
-{{ $name := printf "%s-%s" (first .).Release.Name (last .) -}}
-{{ $qualified := printf "%s.%s" $name (first .).Release.Namespace -}}
-{{ list $name $qualified (print $qualified ".svc") | toJson }}
+{{ $hosts := list -}}
+{{ range ternary (list "sql" "sql-readers") (list (last .)) (eq (last .) "sql") -}}
+{{ $name := printf "%s-%s" (first $).Release.Name . -}}
+{{ $qualified := printf "%s.%s" $name (first $).Release.Namespace -}}
+{{ $hosts = concat $hosts (list $name $qualified (print $qualified ".svc")) -}}
+{{ end -}}
+{{ toJson $hosts }}
 {{- end }}

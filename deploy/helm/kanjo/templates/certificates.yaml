@@ -8,7 +8,7 @@
 {{- end }}
 {{- $servers := dict "members" $pods }}
 {{- range $name, $it := merge (pick $.Values "gateway" "sql") $.Values.services }}
-  {{- if and (get $kinds ($it.kind | default $name)).tls (dig "maxReplicas" 1 $it | int) }}
+  {{- if and (get $kinds ($it.kind | default $name)).tls (dig "maxReplicas" 1 $it | int) (or (dig "enabled" true $it) $.Values.sqlReaders.maxReplicas) }}
     {{- $_ := set $servers $name (concat (include "kanjo.serviceHosts" (list $ $name) | fromJsonArray) ($it.hosts | default list)) }}
   {{- end }}
 {{- end }}

@@ -11,7 +11,7 @@
 {{- if and .Values.members.appArmor .Values.members.seLinuxLevel }}
   {{- fail "a machine enforces either AppArmor or SELinux: set only one of members.appArmor and members.seLinuxLevel" }}
 {{- end }}
-{{- range $name, $it := pick .Values "gateway" "sql" }}
+{{- range $name, $it := pick .Values "gateway" "sqlReaders" }}
   {{- if gt (int $it.minReplicas) (int $it.maxReplicas) }}
     {{- fail (printf "%s.minReplicas exceeds maxReplicas" $name) }}
   {{- else if and (lt (int $it.minReplicas) (int $it.maxReplicas)) (not (and $it.minReplicas ($it.resources.requests).cpu)) }}
@@ -19,7 +19,7 @@
   {{- end }}
 {{- end }}
 {{- range $name, $_ := .Values.services }}
-  {{- if has $name (list "auth" "backup" "check" "gateway" "home" "maintenance" "member" "members" "monitor" "restore" "setup" "site" "sql") }}
+  {{- if has $name (list "auth" "backup" "check" "gateway" "home" "maintenance" "member" "members" "monitor" "restore" "setup" "site" "sql" "sql-readers") }}
     {{- fail (printf "services.%s: the name is reserved" $name) }}
   {{- end }}
 {{- end }}

@@ -1,11 +1,13 @@
 {{- $kinds := .Files.Get "kinds.yaml" | fromYaml }}
-{{- range $name, $it := merge (pick .Values "gateway" "sql") .Values.services }}
+{{- range $name, $it := merge (pick .Values "gateway" "sql") (dict "sql-readers" .Values.sqlReaders) .Values.services }}
 {{- $kind := get $kinds ($it.kind | default $name) }}
 {{- $min := dig "minReplicas" 1 $it | int }}
 {{- $max := dig "maxReplicas" 1 $it | int }}
 {{- $labels := include "kanjo.labels" (list $ $name) }}
 {{- $metadata := include "kanjo.metadata" (list $ $name) }}
 {{- $fullName := printf "%s-%s" $.Release.Name $name }}
+{{- $files := $kind.filesOf | default $name }}
+{{- $workload := ternary "StatefulSet" "Deployment" (hasKey $kind "volumePerPod") }}
 {{- $args := $kind.args }}
 {{- if and $kind.api $.Values.trustedProxies.ranges }}
   {{- $args = append $args (print "--trusted-proxy-header=" $.Values.trustedProxies.header) }}
@@ -13,10 +15,10 @@
     {{- $args = append $args (print "--trusted-proxy=" .) }}
   {{- end }}
 {{- end }}
-{{- if and $it.storage (not $kind.stateful) }}
+{{- if and $it.storage (not (or $kind.stateful $kind.volumePerPod)) }}
   {{- fail (printf "services.%s.storage: this kind has no volume" $name) }}
 {{- end }}
-{{- if $max }}
+{{- if and $max (dig "enabled" true $it) }}
 ---
 apiVersion: v1
 kind: Service
@@ -27,13 +29,24 @@ spec:
   ports: [{ name: api, port: {{ $kind.port }} }]
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: {{ $workload }}
 metadata: {{ $metadata }}
 spec:
   {{- if and (eq $min $max) (not $it.keda) }}
   replicas: {{ $min }}
   {{- end }}
+  {{- if $kind.volumePerPod }}
+  serviceName: {{ $fullName }}
+  podManagementPolicy: Parallel
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: { name: data, annotations: {{ include "kanjo.keep" $ }} }
+      spec:
+        {{- include "kanjo.claim" (list $ $it.storage) | nindent 8 }}
+  {{- else }}
   strategy: {{ if $kind.stateful }}{ type: Recreate }{{ else }}{ rollingUpdate: { maxUnavailable: 0 } }{{ end }}
+  {{- end }}
   selector: { matchLabels: {{ $labels }} }
   template:
     metadata: {{ include "kanjo.podMetadata" (list $ $name) }}
@@ -82,19 +95,18 @@ spec:
             - { name: secrets, mountPath: /secrets }
             - { name: authority, mountPath: /authority }
       volumes:
-        - name: data
-          {{- if $kind.stateful }}
-          persistentVolumeClaim: { claimName: {{ $fullName }} }
-          {{- else }}
-          emptyDir: {}
-          {{- end }}
+        {{- if $kind.stateful }}
+        - { name: data, persistentVolumeClaim: { claimName: {{ $fullName }} } }
+        {{- else if not $kind.volumePerPod }}
+        - { name: data, emptyDir: {} }
+        {{- end }}
         - name: secrets
           projected:
             defaultMode: 0440
             sources:
-              - secret: { name: {{ $fullName }} }
+              - secret: { name: {{ $.Release.Name }}-{{ $files }} }
               {{- if $kind.tls }}
-              {{- include "kanjo.certificateSources" (list $ $name) | nindent 14 }}
+              {{- include "kanjo.certificateSources" (list $ $files) | nindent 14 }}
               {{- end }}
         - name: authority
           projected:
@@ -121,7 +133,7 @@ apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata: {{ $metadata }}
 spec:
-  scaleTargetRef: { apiVersion: apps/v1, kind: Deployment, name: {{ $fullName }} }
+  scaleTargetRef: { apiVersion: apps/v1, kind: {{ $workload }}, name: {{ $fullName }} }
   minReplicas: {{ $min }}
   maxReplicas: {{ $max }}
   metrics:

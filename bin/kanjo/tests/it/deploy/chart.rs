@@ -104,12 +104,27 @@ fn cert_manager_issues_the_certificate_of_every_server() {
 }
 
 #[test]
+fn one_sql_server_writes_and_every_one_has_a_volume() {
+    let objects = render("--set sqlReaders.minReplicas=1,sqlReaders.maxReplicas=3");
+    let (writer, readers) =
+        (&objects["Deployment/bank-sql"], &objects["StatefulSet/bank-sql-readers"]);
+    for expected in ["--sql-writes", "replicas: 1", "Recreate", "claimName: bank-sql"] {
+        assert!(writer.contains(expected), "{expected}: {writer}");
+    }
+    assert!(!readers.contains("--sql-writes") && readers.contains("volumeClaimTemplates"));
+    assert!(objects["HorizontalPodAutoscaler/bank-sql-readers"].contains("kind: StatefulSet"));
+    assert!(setup_job("").unwrap().1.contains("--sql-host=bank-sql-readers"));
+    assert!(render("--set sql.enabled=false").keys().all(|name| !name.contains("sql")));
+}
+
+#[test]
 fn values_that_would_have_no_effect_are_refused() {
     for (value, reason) in [
         (&*format!("image.digests.node={DIGEST}"), "both"),
         ("image.digests.node=latest", "does not match"),
         ("certManager.hosts.gateway={a}", "issuerRef"),
         ("certManager.issuerRef.name=ca,certManager.hosts.typo={a}", "no such server"),
+        ("sql.maxReplicas=4", "maxReplicas"),
         ("restore.height=5", "restore.from"),
         ("podSecurityContext.runAsUser=0", "minimum"),
     ] {
