@@ -68,7 +68,7 @@ pub enum AccessCommand {
 /// Options of `kanjo access add`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo access add reader --data ./bank\n  \
+    kanjo access add auditor --data ./bank --read-all\n  \
     kanjo access add shop --data ./bank --key shop --kinds pay,write \\\n    \
         --payment-max JPY=50000 --daily-max JPY=1000000")]
 pub struct AddArgs {
@@ -81,6 +81,13 @@ pub struct AddArgs {
     /// if the user's keys have changed since registration. Without a key the role is read-only.
     #[arg(long, value_name = "KEY[@USER]")]
     key: Option<String>,
+    /// Ledger user whose privileges a role without a key has, by its id.
+    #[arg(long, value_name = "USER", conflicts_with = "key")]
+    user: Option<kanjo_types::UserId>,
+    /// Let the role read all built-in tables, such as everyone's balances and payments. Otherwise
+    /// it reads those that an operator has granted to its user with GRANT SELECT.
+    #[arg(long)]
+    read_all: bool,
     /// Kinds of statement that the key may sign: pay, write, define, grant. Default: all.
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
     kinds: Vec<Kind>,
@@ -165,7 +172,7 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
             let KeyArg { key, user } = text.parse().map_err(CliError::usage)?;
             (Some(locate_key(ctx, key)?), user)
         }
-        None => (None, None),
+        None => (None, args.user),
     };
     let password = new_password(&args.name, args.password_file.as_deref())?;
     let limits = Limits {
@@ -174,8 +181,8 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
         daily_max: args.daily_max.iter().cloned().collect(),
     };
     let password = Verifier::from_password(&password).map_err(|error| roles_error(&error))?;
-    let has_key = key.is_some();
-    let role = RoleEntry { password, key, user, limits };
+    let has_user = key.is_some() || user.is_some();
+    let role = RoleEntry { password, key, user, limits, read_all: args.read_all };
     let existing = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
     let mut file = match existing {
         Some(file) => file,
@@ -188,7 +195,10 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     ctx.output(&json!({ "role": args.name, "new": is_new, "file": path }), || {
         let done = if is_new { "can now log in" } else { "was updated" };
         say!("Role {} {done}.", bold(&args.name));
-        if has_key || is_first {
+        if !args.read_all {
+            say!("It reads only the built-in tables that are granted to it; see --read-all.");
+        }
+        if has_user || is_first {
             say!("{}", dim("Restart a running node to apply this change."));
         }
     })
@@ -201,7 +211,7 @@ fn list(ctx: &Context, data: &Path) -> CliResult {
     let shown: BTreeMap<&String, _> = roles
         .iter()
         .map(|(name, role)| {
-            (name, json!({ "key": role.key, "user": role.user, "limits": role.limits }))
+            (name, json!({ "key": role.key, "user": role.user, "limits": role.limits, "read_all": role.read_all }))
         })
         .collect();
     ctx.output(&shown, || {
@@ -209,11 +219,12 @@ fn list(ctx: &Context, data: &Path) -> CliResult {
             say!("No login roles are defined: anyone who can reach the SQL port can connect.");
             return;
         }
-        let columns = [("role", Align::Left), ("signs", Align::Left), ("key", Align::Left)];
+        let columns = ["role", "reads", "signs", "key"].map(|name| (name, Align::Left));
         let mut table = Table::new(&columns);
         for (name, role) in &roles {
             let key = role.key.as_ref().map(|key| key.display().to_string());
-            table.row([name.clone(), signs(role), key.unwrap_or_default()]);
+            let reads = if role.read_all { "the whole ledger" } else { "what is granted" };
+            table.row([name.clone(), reads.to_owned(), signs(role), key.unwrap_or_default()]);
         }
         table.print();
     })

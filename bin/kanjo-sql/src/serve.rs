@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[command(after_help = "Example:\n  \
     kanjo sql serve --node https://10.0.0.1:8480 --tls-ca ca.crt --api-key-file reports.key \\\n    \
     --data ./reports --sql 127.0.0.1:5433\n\n\
-    The key needs the scope 'replicate', and 'submit' for writes.\n\
+    The key needs the scope 'replicate', and 'submit' for --sql-writes.\n\
     The server copies the node's current rows to --data, follows its final blocks, and is\n\
     restarted if it dies. It trusts that node. 'kanjo sql --sign-with' needs a node that was\n\
     itself started with --sql.")]

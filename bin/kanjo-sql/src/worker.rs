@@ -201,6 +201,7 @@ impl Prepared {
     /// Checks the configuration. Also returns the lock of the audit log.
     fn new(config: WorkerConfig) -> CliResult<(Self, File)> {
         let limits = limits::apply(&config.limits, &config.access)?;
+        let limits = Limits { accepts_writes: config.accepts_writes, ..limits };
         let tls = config.tls.as_ref().map(|(certificate, key)| Tls::load(certificate, key));
         let tls = tls.transpose().map_err(|error| CliError::new("tls", error))?;
         let lock = lock(&config.access)?;

@@ -191,7 +191,13 @@ fn a_server_that_loads_for_long_refuses_clients_until_it_is_ready() {
     std::fs::copy(ledger.dir.path().join("ledger/genesis.json"), data.join("genesis.json"))
         .unwrap();
     let (data, password) = (data.to_str().unwrap(), password.to_str().unwrap());
-    ledger.harness.run(&["access", "add", "alice", "--data", data, "--password-file", password]);
+    ledger.harness.run(
+        &[
+            &["access", "add", "alice", "--read-all"][..],
+            &["--data", data, "--password-file", password],
+        ]
+        .concat(),
+    );
     let server = RunningProcess::start(ledger.serve_command(&announced(&node, "api")));
     let url = announced(&server, "sql");
     let ask = || {
@@ -213,6 +219,24 @@ fn a_server_that_loads_for_long_refuses_clients_until_it_is_ready() {
     wait("it serves", || ask().stdout == b"1\n");
     assert_eq!(worker_of(&server), worker);
     server.stop();
+    node.stop();
+}
+
+#[test]
+fn a_further_server_writes_only_if_it_is_told_to() {
+    let ledger = Ledger::create();
+    let node = RunningProcess::start(ledger.node_command(&[]));
+    for option in [None, Some("--sql-writes")] {
+        let mut command = ledger.serve_command(&announced(&node, "api"));
+        command.args(["--sql-role", "alice=alice"]).args(option);
+        command.env("KANJO_PASSPHRASE", "correct horse");
+        let server = RunningProcess::start(command);
+        let created = sql(&announced(&server, "sql"), "CREATE TABLE notes (id integer)");
+        let error = String::from_utf8_lossy(&created.stderr);
+        assert_eq!(error.contains("read-only SQL server"), option.is_none(), "{error}");
+        assert_eq!(created.status.success(), option.is_some(), "{error}");
+        server.stop();
+    }
     node.stop();
 }
 

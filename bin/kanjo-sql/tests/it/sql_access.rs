@@ -255,3 +255,39 @@ fn a_role_signs_with_a_p256_key_in_a_pkcs11_token() {
     assert_ne!(kanjo_harness::balance(&show("bob")), "0");
     node.terminate();
 }
+
+#[test]
+fn with_passwords_a_role_reads_only_the_built_in_tables_that_it_was_given() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let harness = ledger(dir.path());
+    std::fs::write(dir.path().join("password"), "correct horse").expect("written");
+    let genesis = std::fs::read(dir.path().join("ledger/genesis.json")).expect("a genesis");
+    let genesis: kanjo_types::Genesis = serde_json::from_slice(&genesis).expect("JSON");
+    let operator = genesis.user_id("operator").expect("a user");
+    for role in [
+        "admin --key operator",
+        "till --key alice",
+        "guest",
+        "auditor --read-all",
+        &format!("deputy --user {operator}"),
+    ] {
+        let line = format!("access add {role} --data ledger --password-file password");
+        let mut add = harness.command(&line.split(' ').collect::<Vec<_>>());
+        success_stdout(add.current_dir(dir.path()));
+    }
+    let (node, _, port) = node(dir.path(), &harness.home, &[]);
+    let may = |role: &str, statement: &str| {
+        let mut command = Command::new(program());
+        command.args(["sql", "--url", &format!("postgresql://{role}@localhost:{port}/kanjo")]);
+        let output = command.args(["-c", statement]).env("PGPASSWORD", "correct horse").output();
+        let error = String::from_utf8(output.expect("it runs").stderr).expect("text");
+        assert!(error.is_empty() || error.contains("42501"), "{error}");
+        error.is_empty()
+    };
+    let readers = || ["till", "guest", "auditor", "deputy"].map(|it| may(it, "TABLE balances"));
+    assert_eq!(readers(), [false, false, true, true]);
+    assert!(may("guest", "TABLE tokens") && !may("deputy", "GRANT SELECT ON balances TO till"));
+    assert!(may("admin", "GRANT SELECT ON balances TO till"));
+    assert_eq!(readers(), [true, false, true, true]);
+    node.stop();
+}

@@ -60,7 +60,7 @@ pub struct DevArgs {
 pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let mut config = args.listen.config(&args.data, args.listen.listen)?;
     args.split.for_development().apply(&mut config);
-    let mut sql = args.sql.listen(ctx, &args.data)?;
+    let mut sql = args.sql.listen(ctx, &args.data)?.of_single_node();
     let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
     let ctx = &ctx.with_home(home);
     if sql.is_local() {

@@ -295,6 +295,13 @@ impl Authenticator {
         Ok(roles.current()?.roles.get(role).map(|role| role.limits.clone()))
     }
 
+    /// Returns whether a role reads all built-in tables. An unreadable roles file allows nothing.
+    #[must_use]
+    pub fn reads_all(&self, role: &str) -> bool {
+        let roles = self.roles.as_ref().and_then(|it| it.current().ok());
+        roles.is_some_and(|it| it.roles.get(role).is_some_and(|it| it.read_all))
+    }
+
     /// Returns whether the role of a session was removed, or its password replaced, since it logged
     /// in with [`Connection::verifier`]. An unreadable roles file revokes nothing.
     #[must_use]

@@ -141,12 +141,15 @@ pub struct RoleEntry {
     /// Path or PKCS#11 URI of the role's custodial key. A role without a key is read-only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// The user that the key signs for. Defaults to the user that was registered with the key.
+    /// The user that the role acts as. Defaults to the user that was registered with the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<UserId>,
     /// The key's signing policy.
     #[serde(default)]
     pub limits: Limits,
+    /// Whether the role reads all built-in tables, whatever their grants.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_all: bool,
 }
 
 /// The contents of the SQL server's roles file.
@@ -281,7 +284,13 @@ mod tests {
         assert!(RoleFile::load(&path).unwrap().is_none());
         let mut file = RoleFile::new().unwrap();
         let password = Verifier::from_password("correct horse").unwrap();
-        let role = RoleEntry { password, key: None, user: None, limits: Limits::default() };
+        let role = RoleEntry {
+            password,
+            key: None,
+            user: None,
+            limits: Limits::default(),
+            read_all: false,
+        };
         file.roles.insert("shop".to_owned(), role);
         file.save(&path).unwrap();
         let text = fs::read_to_string(&path).unwrap();
@@ -300,7 +309,13 @@ mod tests {
         let mut file = RoleFile::new().unwrap();
         for name in ["kept", "left"] {
             let password = Verifier::from_password("correct horse").unwrap();
-            let role = RoleEntry { password, key: None, user: None, limits: Limits::default() };
+            let role = RoleEntry {
+                password,
+                key: None,
+                user: None,
+                limits: Limits::default(),
+                read_all: false,
+            };
             file.roles.insert(name.to_owned(), role);
         }
         [&here, &there].into_iter().for_each(|path| file.save(path).unwrap());

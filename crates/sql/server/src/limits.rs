@@ -10,6 +10,8 @@ use std::time::Duration;
 /// Limits of the SQL service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
+    /// Whether logins may write. Clients of the HTTP API sign for themselves, and always may.
+    pub accepts_writes: bool,
     /// Maximum number of sessions. Further logins get an error and are closed.
     pub connections_max: usize,
     /// Maximum number of sessions of one role, if logins require a password.
@@ -49,6 +51,7 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            accepts_writes: true,
             connections_max: 1_000,
             role_connections_max: 500,
             logins_max: 512,

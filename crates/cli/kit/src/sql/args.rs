@@ -1,7 +1,7 @@
 //! The SQL options of `kanjo node`, `kanjo dev` and `kanjo cluster dev`: checks them, binds the
 //! address and decrypts the custodial keys.
 
-use super::control::LimitArgs;
+use super::control::{LimitArgs, WorkerRole};
 use super::{Sql, access_path};
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
@@ -40,6 +40,10 @@ pub struct ServeArgs {
     /// keys have changed since registration. Can be repeated. Needs --sql.
     #[arg(long, value_name = "NAME=KEY[@USER]", requires = "sql", value_parser = role)]
     sql_role: Vec<RoleArg>,
+    /// Accept writes. Without this, only the SQL server of a single node does. Servers share no
+    /// locks and no daily limits, so give it to one server of a ledger. Needs --sql.
+    #[arg(long, requires = "sql")]
+    sql_writes: bool,
     #[command(flatten)]
     limits: LimitArgs,
 }
@@ -131,6 +135,7 @@ pub struct DevServeArgs {
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub struct ClusterServeArgs {
     /// Serve SQL from every executor node, each on a free port, with the operator as a role.
+    /// All of them accept writes.
     #[arg(long)]
     sql: bool,
 }
@@ -163,13 +168,15 @@ impl ServeArgs {
         data: &Path,
         roles: Option<&RoleFile>,
     ) -> CliResult<Sql> {
-        sql.data = data.to_owned();
+        (sql.data, sql.accepts_writes) = (data.to_owned(), self.sql_writes);
         sql.requires_passwords = roles.is_some();
         sql.tls = self.sql_tls_cert.clone().zip(self.sql_tls_key.clone());
         sql.limits = self.limits.clone();
         for (name, role) in roles.iter().flat_map(|roles| &roles.roles) {
             if let Some(key) = &role.key {
                 sql.add_key(ctx, name, role.user, key)?;
+            } else if role.user.is_some() {
+                sql.keys.push(WorkerRole { name: name.clone(), user: role.user, key: None });
             }
         }
         for role in &self.sql_role {
@@ -266,7 +273,7 @@ impl ClusterServeArgs {
             return Ok(Vec::new());
         }
         Binary::Sql.path()?;
-        let mut options = vec!["--sql".to_owned(), "127.0.0.1:0".to_owned()];
+        let mut options = ["--sql", "127.0.0.1:0", "--sql-writes"].map(str::to_owned).to_vec();
         let (book, keys) = (home.book(chain)?, home.keys());
         for file in keys.list()?.iter().filter(|file| !file.is_encrypted()) {
             if let Some(user) = book.users.get(file.name()) {

@@ -42,6 +42,8 @@ pub struct WorkerConfig {
     /// Whether login roles existed when the listen address was checked. If they are gone after a
     /// restart, the process must not serve without passwords.
     pub requires_passwords: bool,
+    /// Whether logins may write.
+    pub accepts_writes: bool,
     /// Paths of the TLS certificate chain and of its private key.
     pub tls: Option<(PathBuf, PathBuf)>,
     /// The roles that act as ledger users. Of two with the same name, the later one applies.

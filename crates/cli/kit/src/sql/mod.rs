@@ -64,7 +64,8 @@ pub struct Sql {
     is_not_built: bool,
     /// Whether nobody asked for SQL, so that missing passwords must not stop the node.
     is_default: bool,
-    /// The roles that have a custodial key.
+    accepts_writes: bool,
+    /// The roles that have a ledger user.
     keys: Vec<WorkerRole>,
     /// Home directory whose users become roles, for a development ledger.
     home: Option<Home>,
@@ -116,6 +117,12 @@ impl Sql {
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.address().is_none_or(|address| address.ip().is_loopback())
+    }
+
+    /// Lets the server accept writes without `--sql-writes`, because its node is the only one.
+    #[must_use]
+    pub fn of_single_node(self) -> Self {
+        Self { accepts_writes: true, ..self }
     }
 
     /// Creates roles from the users and unencrypted keys in a home directory. For development only:
@@ -179,6 +186,7 @@ impl Sql {
                 access: access_path(&self.data),
                 rows: self.data.join("sql-rows"),
                 requires_passwords: self.requires_passwords,
+                accepts_writes: self.accepts_writes,
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,
                 limits: self.limits.clone(),

@@ -206,7 +206,7 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         return clustered::run(ctx, data, args);
     }
     args.member.refuse_for_single_node()?;
-    let mut sql = args.sql.listen(ctx, data)?;
+    let mut sql = args.sql.listen(ctx, data)?.of_single_node();
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
     let backup = args.backup.start(&mut config)?;

@@ -105,7 +105,7 @@ fn add_sql_role(data: &Path, password_file: &Path) -> CliResult {
     write_private(password_file, hex::encode(password).as_bytes())?;
     let binary = Binary::Sql.path()?;
     let mut add = Command::new(&binary);
-    add.args(["access", "add", SQL_ROLE, "--data"]).arg(data);
+    add.args(["access", "add", SQL_ROLE, "--read-all", "--data"]).arg(data);
     let output = add.arg("--password-file").arg(password_file).output();
     let output = output.map_err(|error| CliError::file(&binary, error))?;
     match output.status.success() {

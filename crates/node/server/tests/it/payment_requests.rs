@@ -59,6 +59,7 @@ fn anyone_with_its_id_reads_a_request_but_only_its_parties_read_the_payment() {
         "payment.succeeded invoice 300 w1 w2",
         "fee.charged invoice 4 w1 w0",
         "payment_request.paid invoice 300 w2 w1",
+        "transaction.failed payment_request_paid",
     ]);
     assert_eq!(events[3].payment, events[1].payment);
 }

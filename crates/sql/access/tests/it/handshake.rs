@@ -33,7 +33,8 @@ struct TestServer {
 fn with_roles(dir: &Path) {
     let mut file = RoleFile::new().unwrap();
     let password = Verifier::from_password("correct horse").unwrap();
-    let role = RoleEntry { password, key: None, user: None, limits: Limits::default() };
+    let role =
+        RoleEntry { password, key: None, user: None, limits: Limits::default(), read_all: false };
     file.roles.insert("shop".to_owned(), role);
     file.save(&roles_path(dir)).unwrap();
 }

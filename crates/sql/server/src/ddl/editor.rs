@@ -10,7 +10,7 @@ use crate::values;
 use kanjo_sql_engine::catalog::TableSchema;
 use kanjo_sql_types::Environment as _;
 use kanjo_types::relation::{
-    COLUMNS_MAX, Column, Definition, RelationKind, RelationRecord, check_relation_name,
+    ACL_SCHEMA, COLUMNS_MAX, Column, Definition, RelationKind, RelationRecord, check_relation_name,
 };
 use kanjo_types::{RelationId, UserId};
 use std::sync::Arc;
@@ -108,7 +108,8 @@ impl Editor {
     pub(super) fn check_owner(&self, relation: &Relation) -> Result<()> {
         let record = &relation.record;
         self.context.check_may_change(relation, "a change")?;
-        if record.owner == self.user {
+        // Only `GRANT` finds those of that schema, and it has checked for an operator.
+        if record.owner == self.user || record.schema == ACL_SCHEMA {
             return Ok(());
         }
         let name = if record.kind == RelationKind::Schema { &record.schema } else { &record.name };

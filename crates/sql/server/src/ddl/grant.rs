@@ -1,15 +1,21 @@
 //! `GRANT` and `REVOKE`.
+//!
+//! The grants on a built-in table are those of an empty view of its name in [`ACL_SCHEMA`]. So they
+//! are on the ledger like all others, and every server obeys them.
 
-use super::Editor;
 use super::alter::check_kind;
 use super::statement::{Grant, ObjectKind};
+use super::{Editor, Place};
 use crate::dml::RIGHT_USAGE;
 use crate::error::{Result, SqlError, code};
+use crate::providers::Named;
+use crate::providers::names::{LEDGER_SCHEMA, PUBLIC_TABLE, ledger_tables};
 use crate::query::catalog::Relation;
+use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_types::UserId;
 use kanjo_types::relation::{
-    RIGHT_DELETE, RIGHT_INSERT, RIGHT_REFERENCE, RIGHT_SELECT, RIGHT_UPDATE, RelationKind,
-    TABLE_GRANTS_MAX, TableGrant,
+    ACL_SCHEMA, RIGHT_DELETE, RIGHT_INSERT, RIGHT_REFERENCE, RIGHT_SELECT, RIGHT_UPDATE,
+    RelationKind, TABLE_GRANTS_MAX, TableGrant, View,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,7 +59,11 @@ impl Editor {
         let users =
             grant.roles.iter().map(|role| self.grantee(role)).collect::<Result<Vec<_>>>()?;
         for name in &grant.names {
+            let builtins = self.builtins_named(grant, name)?;
             let relations = match (grant.kind, grant.is_all_in_schema) {
+                _ if !builtins.is_empty() => {
+                    builtins.iter().map(|table| self.acl(table, grant)).collect::<Result<_>>()?
+                }
                 (ObjectKind::Schema, _) if grant.is_revoke && grant.privileges != ["create"] => {
                     return Err(SqlError::not_supported(
                         "revoking USAGE on a schema is not supported: everyone has it",
@@ -81,6 +91,43 @@ impl Editor {
                 .try_for_each(|relation| self.change_grants(relation, grant, &users))?;
         }
         Ok(())
+    }
+
+    /// Returns the ledger's tables that a name in a statement stands for.
+    fn builtins_named(&self, grant: &Grant, name: &QualifiedName) -> Result<Vec<String>> {
+        let tables = match (grant.kind, grant.is_all_in_schema, self.context.scope()?.find(name)) {
+            (ObjectKind::Table, true, _) if name.name == LEDGER_SCHEMA => {
+                ledger_tables(None).collect()
+            }
+            (ObjectKind::Table, false, Some(Named::Builtin(table))) => vec![table],
+            _ => Vec::new(),
+        };
+        let own = tables.iter().map(|it| it.schema()).filter(|it| it.schema == LEDGER_SCHEMA);
+        Ok(own.map(|table| table.name.clone()).collect())
+    }
+
+    /// Returns the relation that carries the grants on a built-in table, creating it if necessary.
+    fn acl(&mut self, table: &str, grant: &Grant) -> Result<Arc<Relation>> {
+        if !self.context.engine.authenticator.is_operator(self.context.check_writable("GRANT")?) {
+            let message = format!("only an operator can grant privileges on kanjo.{table}");
+            return Err(SqlError::new(code::NOT_PERMITTED, message));
+        }
+        if let Some(other) = grant.privileges.iter().find(|it| *it != "select" && !grant.is_revoke)
+        {
+            let message =
+                format!("invalid privilege type {} for built-in table", other.to_uppercase());
+            return Err(SqlError::new("0LP01", message));
+        }
+        if grant.is_revoke && table == PUBLIC_TABLE {
+            self.context.notice("everyone can still read the current rows of kanjo.tokens");
+        }
+        match self.catalog.acl(table) {
+            Some(acl) => Ok(Arc::clone(acl)),
+            None => self.create(
+                Place { schema: ACL_SCHEMA, name: table },
+                &RelationKind::View(View::default()),
+            ),
+        }
     }
 
     /// Returns the user's sequences, or tables and views, in a schema.

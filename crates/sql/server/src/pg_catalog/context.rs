@@ -112,6 +112,7 @@ impl<'a> Context<'a> {
         Resolver::new(Arc::new(Scope {
             user,
             reach: Reach::Ledger,
+            grants: None,
             reads: None,
             ..self.scope.clone()
         }))

@@ -5,6 +5,7 @@ use super::context::Context;
 use super::model::{Class, Kind};
 use super::{names, oid};
 use crate::providers::Scope;
+use crate::providers::names::{LEDGER_SCHEMA, PUBLIC_TABLE};
 use crate::query::catalog::{NO_USER, Relation};
 use kanjo_auth::policy::has_rights;
 use kanjo_sql_types::function::{Body, Call, Function, Param, RowSet};
@@ -51,36 +52,46 @@ impl Class {
     pub(super) fn privileges(&self) -> &'static [Privilege] {
         if matches!(self.kind, Kind::Sequence) { SEQUENCE } else { TABLE }
     }
-
-    /// Returns the grantees and their rights, starting with the owner. `PUBLIC` has the OID 0.
-    pub(super) fn grants(&self) -> Vec<(u32, u8)> {
-        let granted = match &self.relation {
-            None => vec![(0, RIGHT_SELECT)],
-            Some(relation) => relation
-                .record
-                .grants
-                .iter()
-                .map(|grant| (grant.to.map_or(0, oid::user), grant.rights))
-                .collect(),
-        };
-        let others = granted.into_iter().filter(|(grantee, _)| *grantee != self.owner());
-        std::iter::once((self.owner(), RIGHTS_ALL)).chain(others).collect()
-    }
-
-    /// Returns whether a user, or else `PUBLIC`, has all of these rights.
-    pub(super) fn permits(&self, user: Option<UserId>, rights: u8) -> bool {
-        let of_record = |relation: &std::sync::Arc<Relation>| {
-            let user = user.or(relation.is_temporary().then_some(NO_USER));
-            has_rights(&relation.record, user.as_slice(), rights)
-        };
-        self.relation.as_ref().map_or(rights == RIGHT_SELECT, of_record)
-    }
 }
 
 impl Context<'_> {
+    /// Returns the grantees and their rights, starting with the owner. `PUBLIC` has the OID 0.
+    pub(super) fn grants(&self, class: &Class) -> Vec<(u32, u8)> {
+        let acl = self.scope.catalog.acl(&class.name).filter(|_| class.is_ledger_table());
+        let granted: Vec<_> = match class.relation.as_ref().or(acl) {
+            Some(relation) => {
+                let rights = if class.relation.is_some() { RIGHTS_ALL } else { RIGHT_SELECT };
+                let grants = relation.record.grants.iter();
+                grants.map(|it| (it.to.map_or(0, oid::user), it.rights & rights)).collect()
+            }
+            None => {
+                Vec::from_iter(self.permits(class, None, RIGHT_SELECT).then_some((0, RIGHT_SELECT)))
+            }
+        };
+        let others = granted.into_iter().filter(|(grantee, _)| *grantee != class.owner());
+        std::iter::once((class.owner(), RIGHTS_ALL)).chain(others).collect()
+    }
+
+    /// Returns whether a user, or else `PUBLIC`, has all of these rights.
+    pub(super) fn permits(&self, class: &Class, user: Option<UserId>, rights: u8) -> bool {
+        let Some(relation) = &class.relation else {
+            let is_public = class.schema != LEDGER_SCHEMA || class.name == PUBLIC_TABLE;
+            let is_granted = self.scope.is_granted(&self.scope.catalog, user, &class.name);
+            return rights == RIGHT_SELECT && (is_public || is_granted);
+        };
+        let user = user.or(relation.is_temporary().then_some(NO_USER));
+        has_rights(&relation.record, user.as_slice(), rights)
+    }
+
+    /// Returns whether the session has all of these rights.
+    pub(super) fn permits_own(&self, class: &Class, rights: u8) -> bool {
+        let reads_all = class.relation.is_none() && self.scope.grants.is_none();
+        reads_all && rights == RIGHT_SELECT || self.permits(class, self.scope.user, rights)
+    }
+
     /// Returns `relacl`, which is NULL if nothing is granted.
     pub(super) fn acl(&self, class: &Class) -> Datum {
-        let grants = class.grants();
+        let grants = self.grants(class);
         let item = |(grantee, rights): &(u32, u8)| {
             let granted =
                 class.privileges().iter().filter(|(_, _, needed)| rights & needed == *needed);
@@ -248,7 +259,10 @@ fn has_relation_privilege(call: &Call<'_>, count: usize) -> Result<Datum> {
     }
     let known =
         if matches!(class.kind, Kind::Sequence) { &[SEQUENCE, TABLE].concat() } else { TABLE };
-    has_any(wanted, known, |rights| class.permits(user, rights))
+    has_any(wanted, known, |rights| match call.args.len() == count {
+        true => context.permits_own(class, rights),
+        false => context.permits(class, user, rights),
+    })
 }
 
 fn has_schema_privilege(call: &Call<'_>) -> Result<Datum> {

@@ -11,7 +11,7 @@ use crate::{ddl, dml, providers, values};
 use kanjo_sql_engine::catalog::TableSchema;
 use kanjo_sql_types::{Modifier, Type};
 use kanjo_types::relation::{
-    self, ColumnDefault, Deferral, Definition, ForeignKeyTarget, IndexKey, LedgerTable,
+    self, ACL_SCHEMA, ColumnDefault, Deferral, Definition, ForeignKeyTarget, IndexKey, LedgerTable,
     ReferentialAction, RelationKind, RelationRecord, UniqueKind,
 };
 use std::sync::Arc;
@@ -70,7 +70,8 @@ impl Model {
             add(first.map_or_else(|| oid::role(name), oid::user), name, roles.user(name), true);
         }
         let has_user = |it: &&Arc<Relation>| !it.is_temporary() || it.record.owner != NO_USER;
-        for record in catalog.all().filter(has_user).map(|relation| &relation.record) {
+        let relations = catalog.all().filter(has_user).chain(catalog.in_schema(ACL_SCHEMA));
+        for record in relations.map(|relation| &relation.record) {
             for user in record.grants.iter().filter_map(|grant| grant.to).chain([record.owner]) {
                 add(oid::user(user), &user.to_string(), Some(user), false);
             }

@@ -3,6 +3,7 @@
 
 use super::functions::ProofFunction;
 use crate::error::{SqlError, code};
+use crate::providers::names::PUBLIC_TABLE;
 use crate::providers::read_rows::StateTable;
 use crate::providers::rows::RowTable;
 use crate::providers::{Named, Scope, keys};
@@ -36,7 +37,11 @@ pub(super) fn of(
     function: ProofFunction,
     call: &Call<'_>,
 ) -> Result<ProofRequest, SqlError> {
-    scope.check_reads_ledger(function.name())?;
+    if !scope.viewer().reads_ledger() {
+        let message =
+            format!("permission denied for {}: it needs the scope read-all", function.name());
+        return Err(SqlError::new(code::NOT_PERMITTED, message));
+    }
     if function == ProofFunction::Digest {
         return Ok(ProofRequest::Block(scope.as_of.unwrap_or_else(|| scope.snapshot.height())));
     }
@@ -57,6 +62,7 @@ pub(super) fn of(
     let relation = match scope.find_dotted(name) {
         Some(Named::User(relation)) if !relation.is_temporary() => relation,
         Some(Named::Builtin(table)) => {
+            check_may_prove(scope, &table.schema().name)?;
             let table =
                 StateTable::named(&table.schema().name, None).ok_or_else(no_table)?.definition;
             return if function == ProofFunction::Row {
@@ -78,6 +84,11 @@ pub(super) fn of(
         vec![(Table::Relations, definition, definition), (Table::Rows, from, to)],
         asked,
     ))
+}
+
+/// A proof of a built-in table has its rows, and the neighbours of a range.
+fn check_may_prove(scope: &Scope, table: &str) -> Result<(), SqlError> {
+    if table == PUBLIC_TABLE { Ok(()) } else { scope.check_reads_builtin(table) }
 }
 
 fn key_columns(definition: &Definition) -> impl Iterator<Item = &Column> {
@@ -215,6 +226,8 @@ fn parse_ranges(scope: &Scope, text: &str) -> Result<ProofRequest, SqlError> {
                 SqlError::new(code::NO_TABLE, "a range of rows must lie within exactly one table")
             })?;
             check_privilege(&found.record, scope.user, RIGHT_SELECT)?;
+        } else if table != Table::Relations {
+            check_may_prove(scope, table.name())?;
         }
         ranges.push((table, from, to));
     }

@@ -70,10 +70,11 @@ fn serve(engine: &Arc<Engine>, client: handshake::Connection) {
     let login = Login {
         user: engine.roles.user(&name),
         role: name.clone(),
-        // A login reads all built-in tables.
+        // It sees all definitions, and all rows of the built-in tables that it is granted.
         reach: Reach::Ledger,
         database: database.map_or(DATABASE, String::as_str).into(),
         is_planner: false,
+        is_on_reader: !engine.limits.accepts_writes,
     };
     let (_inside, _held) = (engine.runtime.enter(), engine.sessions.hold_connection());
     match Backend::open(engine, login) {

@@ -24,11 +24,13 @@ use crate::{ddl, dml, pg_catalog};
 use kanjo_sql_engine::catalog::{self as engine, Catalog, QualifiedName, Table, View};
 use kanjo_sql_types::function::Function;
 use kanjo_sql_types::{Datum, Environment, Type};
-use kanjo_types::relation::{RIGHT_SELECT, RelationKind};
+use kanjo_types::relation::{ACL_SCHEMA, RIGHT_SELECT, RelationKind};
 use std::sync::Arc;
 
 /// The schema of the ledger's own tables.
 pub(crate) const LEDGER_SCHEMA: &str = "kanjo";
+/// The built-in table whose current rows everyone may read, as over HTTP.
+pub(crate) const PUBLIC_TABLE: &str = "tokens";
 const PG_CATALOG: &str = "pg_catalog";
 
 /// What a name refers to.
@@ -42,7 +44,7 @@ pub(crate) enum Named {
 }
 
 /// Returns the ledger's tables, as they are now or as they were at a height.
-fn ledger_tables(as_of: Option<u64>) -> impl Iterator<Item = Arc<dyn Table>> {
+pub(crate) fn ledger_tables(as_of: Option<u64>) -> impl Iterator<Item = Arc<dyn Table>> {
     let state = StateTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
     let logged = LoggedTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
     let accounts: [Arc<dyn Table>; 3] = [
@@ -85,7 +87,7 @@ impl Scope {
                 ledger_tables(self.as_of).find(|it| it.schema().name == name).map(Named::Builtin)
             }
             LOG_SCHEMA => (name == "access").then(|| Named::Builtin(Arc::new(AccessTable::new()))),
-            HISTORY_SCHEMA => None,
+            HISTORY_SCHEMA | ACL_SCHEMA => None,
             _ if pg_catalog::SCHEMAS.contains(&schema) => {
                 pg_catalog::table(schema, name).map(Named::System)
             }
@@ -177,8 +179,8 @@ impl Catalog for Resolver {
             }
             Some(Named::Builtin(table)) => {
                 let name = &table.schema().name.clone();
-                if name != "tokens" || is_history {
-                    scope.check_reads_ledger(name)?;
+                if name != PUBLIC_TABLE || is_history {
+                    scope.check_reads_builtin(name)?;
                 }
                 // Neither the past nor this server's audit log can conflict with a transaction.
                 let is_tracked = scope.as_of.is_none() && table.schema().schema == LEDGER_SCHEMA;

@@ -5,17 +5,18 @@ use crate::enums::RevealedTypes;
 use crate::error::{SqlError, code};
 use crate::proofs::Verifier;
 use crate::query::StatementContext;
-use crate::query::catalog::{Catalog, TEMPORARY, schema_name};
+use crate::query::catalog::{Catalog, Relation, TEMPORARY, schema_name};
 use crate::session::transaction::{Purpose, ReadSet, TableReads, WriteSet};
 use crate::temporal::{self, CachedLog};
 use kanjo_access::handshake::Authenticator;
 use kanjo_api::dry_run::DryRun;
-use kanjo_auth::policy::{Reach, Rows, Viewer};
+use kanjo_auth::policy::{Reach, Rows, Viewer, has_rights};
 use kanjo_client::Client;
 use kanjo_mvcc::{Content, LogSource, Snapshot};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_sql_types::{Environment, Result};
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::relation::RIGHT_SELECT;
 use kanjo_types::{RelationId, UserId, WalletId};
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -66,6 +67,8 @@ pub struct Scope {
     pub(crate) user: Option<UserId>,
     /// How much of the built-in tables the client reads. A view does not widen it.
     pub(crate) reach: Reach,
+    /// The current relations, if their grants decide which built-in tables `user` may read.
+    pub(crate) grants: Option<Arc<Catalog>>,
     /// The schemas in which unqualified names are searched, with `$user` already replaced.
     pub(crate) search_path: Arc<[String]>,
     /// If set, names and rows are resolved as of this height. [`Scope::at`] sets it.
@@ -117,6 +120,7 @@ impl Scope {
             table_reads: None,
             user: None,
             reach: Reach::Ledger,
+            grants: None,
             search_path: Arc::new(["public".to_owned()]),
             as_of: None,
             includes_retired: true,
@@ -166,13 +170,30 @@ impl Scope {
         Viewer { reach: self.reach, users: self.user.as_slice(), zones: &[] }
     }
 
-    /// Checks that the client may use `name`, which reads the built-in tables of all users.
-    pub(crate) fn check_reads_ledger(&self, name: &str) -> Result<()> {
-        if self.viewer().reads_ledger() {
-            return Ok(());
+    /// Returns whether a login that acts as `user` may read a built-in table, given these relations.
+    /// Where anyone can log in as an operator, a table is public until its first grant.
+    pub(crate) fn is_granted(&self, grants: &Catalog, user: Option<UserId>, table: &str) -> bool {
+        let logins = &self.storage.authenticator;
+        let is_listed =
+            |acl: &Arc<Relation>| has_rights(&acl.record, user.as_slice(), RIGHT_SELECT);
+        user.is_some_and(|user| logins.is_operator(user))
+            || grants.acl(table).map_or(!logins.has_passwords(), is_listed)
+    }
+
+    /// Checks that the client may read a built-in table, which has the rows of all users.
+    pub(crate) fn check_reads_builtin(&self, table: &str) -> Result<()> {
+        let denied = |why| {
+            SqlError::new(code::NOT_PERMITTED, format!("permission denied for table {table}{why}"))
+        };
+        match &self.grants {
+            None if self.viewer().reads_ledger() => Ok(()),
+            None => Err(denied(": it needs the scope read-all")),
+            Some(grants) if self.is_granted(grants, self.user, table) => Ok(()),
+            Some(_) => Err(denied("").hint(format!(
+                "An operator can GRANT SELECT ON kanjo.{table} to a role that has a ledger user, \
+                 or add the role again with 'kanjo access add --read-all'."
+            ))),
         }
-        let message = format!("permission denied for {name}: it needs the scope read-all");
-        Err(SqlError::new(code::NOT_PERMITTED, message))
     }
 
     /// Adds definitions to the read set.

@@ -187,7 +187,7 @@ pub(crate) fn functions() -> Vec<Function> {
     const NAME: &str = "kanjo.trial_balance";
     fn as_of_date(call: &Call<'_>) -> Result<RowSet> {
         let scope = scope_of(call.env)?;
-        scope.check_reads_ledger(NAME)?;
+        scope.check_reads_builtin("trial_balance")?;
         super::own_payments::check_unaffected(scope, None, "trial_balance")?;
         scope.reads.iter().for_each(|reads| reads.lock().ledger.refuse_log("trial_balance"));
         let date = ledger_date(call.date(0)?)?;

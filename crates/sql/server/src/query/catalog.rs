@@ -7,7 +7,7 @@ use kanjo_mvcc::{Content, Snapshot, Version};
 use kanjo_sql_types::enums::Labels;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::relation::{
-    Constraint, Definition, ForeignKey, RelationKind, RelationRecord, Sequence,
+    ACL_SCHEMA, Constraint, Definition, ForeignKey, RelationKind, RelationRecord, Sequence,
 };
 use kanjo_types::{Hash, RelationId, UserId};
 use parking_lot::Mutex;
@@ -174,9 +174,14 @@ impl Catalog {
         self.types.keys().copied()
     }
 
-    /// Iterates over all relations, including declarations of schemas, by number.
+    /// Returns the relation that carries the grants on a built-in table, if any were ever made.
+    pub(crate) fn acl(&self, builtin: &str) -> Option<&Arc<Relation>> {
+        self.named(ACL_SCHEMA, builtin)
+    }
+
+    /// Iterates over the relations of users, including declarations of schemas, by number.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Relation>> {
-        self.by_number.values()
+        self.by_number.values().filter(|relation| relation.record.schema != ACL_SCHEMA)
     }
 
     /// Iterates over a schema's declaration, if it has one, and its relations.

@@ -92,6 +92,7 @@ impl StatementContext {
                 .then(|| Arc::clone(&self.session.transaction.lock().table_reads)),
             user: self.user(),
             reach: self.reach(),
+            grants: self.session.obeys_grants().then(|| Arc::clone(&catalog)),
             includes_retired: self.settings.includes_retired,
             search_path: self.schemas_to_search(&catalog),
             ..Scope::new(Arc::clone(&self.engine.storage), snapshot, catalog)
@@ -171,6 +172,11 @@ impl StatementContext {
     /// as `INSERT`. Fails with 25006 or 42501.
     pub(crate) fn check_writable(&self, command: &str) -> Result<UserId> {
         self.check_read_write(command)?;
+        if self.session.login.is_on_reader {
+            let message = format!("cannot execute {command} on a read-only SQL server");
+            let hint = "Connect to the server that was started with --sql-writes.";
+            return Err(SqlError::new("25006", message).hint(hint));
+        }
         self.user().ok_or_else(|| self.session.no_user())
     }
 

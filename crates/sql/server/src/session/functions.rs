@@ -33,7 +33,9 @@ pub(crate) fn functions() -> Vec<Function> {
         Function::scalar("current_schemas", &[Type::BOOL], Type::NAME.array(), current_schemas)
             .stable(),
         stable("pg_backend_pid", Type::INT4, |call| Ok(session(call)?.process_id.into())),
-        stable("pg_is_in_recovery", Type::BOOL, |_| Ok(false.into())),
+        stable("pg_is_in_recovery", Type::BOOL, |call| {
+            Ok(StatementContext::of(call.env)?.session.login.is_on_reader.into())
+        }),
         stable("pg_client_encoding", Type::NAME, |call| {
             Ok(session(call)?.show("client_encoding")?.into())
         }),

@@ -65,6 +65,8 @@ pub(crate) struct Login {
     /// Whether the session serves a client of the HTTP API: it plans a transaction for its user to
     /// sign, or runs a query. No custodial key signs for it.
     pub is_planner: bool,
+    /// Whether it is a login on a server that does not write. Clients see that as a hot standby.
+    pub is_on_reader: bool,
 }
 
 /// The shared state of a session.
@@ -134,6 +136,12 @@ impl Session {
     /// Returns the settings that are in effect.
     pub(crate) fn settings(&self) -> Arc<Settings> {
         Arc::clone(self.settings.lock().current())
+    }
+
+    /// Returns whether grants decide which built-in tables the session reads. For a client of the
+    /// HTTP API, its scopes do.
+    pub(crate) fn obeys_grants(&self) -> bool {
+        !self.login.is_planner && !self.engine.authenticator.reads_all(&self.login.role)
     }
 
     /// Starts the clock and the timeout of a statement.

@@ -131,8 +131,14 @@ fn run(backend: &mut Backend, sql: &str) -> Result<Vec<String>> {
 
 fn plan(engine: &Arc<Engine>, user: UserId, reach: Reach, sql: &str) -> Result<Plan> {
     let role = engine.roles.name_or_id(user);
-    let login =
-        Login { role, user: Some(user), reach, database: DATABASE.into(), is_planner: true };
+    let login = Login {
+        role,
+        user: Some(user),
+        reach,
+        database: DATABASE.into(),
+        is_planner: true,
+        is_on_reader: false,
+    };
     let mut backend = Backend::open(engine, login)?;
     let results = run(&mut backend, sql)?;
     let snapshot = backend.session.snapshot()?;

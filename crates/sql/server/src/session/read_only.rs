@@ -29,8 +29,14 @@ const VALUE_OVERHEAD_BYTES: usize = 4;
 pub(crate) fn query(engine: &Arc<Engine>, request: SqlQueryRequest) -> Result<SqlRows> {
     let SqlQueryRequest { sql, user, time_zone, limit } = request;
     let role = user.map_or_else(|| NO_ROLE.to_owned(), |user| engine.roles.name_or_id(user));
-    let login =
-        Login { role, user, reach: Reach::Ledger, database: DATABASE.into(), is_planner: true };
+    let login = Login {
+        role,
+        user,
+        reach: Reach::Ledger,
+        database: DATABASE.into(),
+        is_planner: true,
+        is_on_reader: false,
+    };
     let mut backend = Backend::open(engine, login)?;
     let settings = [
         ("default_transaction_read_only", "on".to_owned()),

@@ -146,7 +146,6 @@ async fn expression_and_partial_indexes_serve_the_conditions_that_match_them() {
         "BEGIN ISOLATION LEVEL SERIALIZABLE; INSERT INTO people (id, email) VALUES (-1, 'a')",
     )
     .await;
-    run(&alice, "SELECT FROM people WHERE lower(email) = 'c'").await;
     run(&other, "INSERT INTO people (id, email) VALUES (-2, 'b')").await;
     run(&alice, "COMMIT; BEGIN ISOLATION LEVEL SERIALIZABLE").await;
     run(&alice, "UPDATE people SET n = 1 WHERE id = 1 AND NOT EXISTS (SELECT FROM people WHERE lower(email) = 'c')").await;

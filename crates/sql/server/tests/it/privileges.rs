@@ -128,6 +128,91 @@ async fn a_customers_plan_reads_no_built_in_table() {
 }
 
 #[tokio::test]
+async fn built_in_tables_obey_the_grants_of_operators() {
+    let node = Node::start();
+    let [alice, bob, carol] =
+        [node.connect("alice").await, node.connect("bob").await, node.connect("carol").await];
+    let (remote, all_keys) =
+        (node.second_server(), format!("{}.{}", "0".repeat(64), "f".repeat(64)));
+    let remote_bob = remote.connect("bob").await;
+    bob.batch_execute("CREATE VIEW own AS SELECT balance FROM wallet_states").await.unwrap();
+    let prepared = bob.prepare("SELECT FROM wallet_states").await.unwrap();
+    let reads = [
+        "SELECT FROM wallet_states",
+        "SELECT FROM wallet_states FOR SYSTEM_TIME AS OF 0",
+        "SELECT FROM kanjo_history.wallet_states",
+        "SELECT FROM own",
+        "SELECT kanjo.prove_range('wallet_states')",
+        &format!("SELECT kanjo.prove_ranges('wallet_states.{all_keys}')"),
+    ];
+    let may_read = "SELECT has_table_privilege('wallet_states', 'SELECT')";
+
+    let setup = "REVOKE ALL ON ALL TABLES IN SCHEMA kanjo FROM PUBLIC;
+        CREATE VIEW total AS SELECT sum(balance) FROM wallet_states; GRANT SELECT ON total TO bob";
+    alice.batch_execute(setup).await.unwrap();
+    for sql in
+        reads.iter().chain(&["SELECT FROM kanjo.trial_balance(current_date)", "TABLE transfers"])
+    {
+        assert_eq!(text::code(&remote_bob, sql).await, "42501", "{sql}");
+        alice.batch_execute(&sql.replace("own", "total")).await.unwrap();
+    }
+    assert!(bob.query(&prepared, &[]).await.is_err());
+    assert_eq!(text::one(&bob, may_read).await, "f");
+    assert_eq!(text::one(&bob, "SELECT sum FROM total").await, "3000000");
+    assert_eq!(text::one(&bob, "SELECT count(*) FROM tokens").await, "2");
+    for (client, sql, code) in [
+        (&bob, "GRANT SELECT ON wallet_states TO bob", "42501"),
+        (&bob, "CREATE VIEW kanjo_acl.x AS SELECT 1", "42501"),
+        (&alice, "DROP VIEW kanjo_acl.wallet_states", "42P01"),
+        (&alice, "GRANT INSERT ON wallet_states TO bob", "0LP01"),
+    ] {
+        assert_eq!(text::code(client, sql).await, code, "{sql}");
+    }
+
+    alice.batch_execute("GRANT SELECT ON kanjo.wallet_states TO bob").await.unwrap();
+    for sql in reads {
+        remote_bob.batch_execute(sql).await.unwrap();
+    }
+    assert_eq!([text::one(&bob, may_read).await, text::one(&carol, may_read).await], ["t", "f"]);
+    assert_eq!(text::code(&bob, "TABLE balances").await, "42501");
+    let listed = "SELECT count(*) FROM pg_namespace WHERE nspname = 'kanjo_acl'";
+    assert_eq!(text::one(&alice, listed).await, "0");
+    let granted = text::one(&alice, "SELECT max(height) FROM blocks").await;
+    alice.batch_execute("REVOKE SELECT ON wallet_states FROM bob").await.unwrap();
+    let past = format!("SELECT FROM wallet_states FOR SYSTEM_TIME AS OF {granted}");
+    assert_eq!(text::code(&bob, &past).await, "42501");
+}
+
+#[tokio::test]
+async fn a_read_only_server_refuses_writes_and_locks_like_a_standby() {
+    let node = Node::with(kanjo_sql_server::Limits { accepts_writes: false, ..Default::default() });
+    let writing = node.second_server();
+    let (reader, writer) = (node.connect("alice").await, writing.connect("alice").await);
+    let schema = "CREATE TABLE t (id serial PRIMARY KEY); INSERT INTO t DEFAULT VALUES";
+    writer.batch_execute(schema).await.unwrap();
+    let (from, to) = (node.wallet("alice"), node.wallet("bob"));
+    for sql in [
+        "INSERT INTO t VALUES (5)",
+        "SET transaction_read_only = off; DELETE FROM t",
+        "SELECT FROM t FOR UPDATE",
+        "SELECT FROM wallet_states FOR UPDATE",
+        "TRUNCATE t",
+        "DROP TABLE t",
+        "SELECT nextval('t_id_seq')",
+        "CREATE TABLE u (id int)",
+        "GRANT SELECT ON balances TO bob",
+        &format!("SELECT kanjo.pay('{from}', '{to}', 'JPY', 1)"),
+    ] {
+        assert_eq!(text::code(&reader, sql).await, "25006", "{sql}");
+    }
+    reader.batch_execute("CREATE TEMP TABLE copied AS TABLE t; DELETE FROM copied").await.unwrap();
+    let state = "SELECT pg_is_in_recovery(), current_setting('in_hot_standby'), \
+        current_setting('transaction_read_only')";
+    assert_eq!(text::lines(&reader, state).await, ["t|on|on"]);
+    assert_eq!(text::lines(&writer, state).await, ["f|off|off"]);
+}
+
+#[tokio::test]
 async fn the_catalog_shows_a_client_without_read_all_only_its_relations() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);

@@ -237,7 +237,8 @@ fn only_the_first_scan_of_an_emptied_queue_steps_over_its_finished_jobs() {
 fn compactions_free_the_entries_of_a_dropped_index() {
     let directory = tempfile::tempdir().unwrap();
     let mut it = Subject::new(open(directory.path(), Limits::default()));
-    let bytes = || files(directory.path()).iter().map(|(bytes, _)| bytes).sum::<u64>();
+    // All entries fit into one table.
+    let bytes = || files(directory.path()).pop().unwrap().0;
     it.declare(true);
     it.apply((0..20_000).map(|id| (id, Some(id), None)));
     it.store.flush().unwrap();

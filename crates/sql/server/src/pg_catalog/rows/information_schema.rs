@@ -26,7 +26,7 @@ pub(super) fn data_type(ty: Type) -> String {
 }
 
 fn is_accessible(context: &Context<'_>, class: &Class) -> bool {
-    class.privileges().iter().any(|(_, _, rights)| class.permits(context.scope.user, *rights))
+    class.privileges().iter().any(|(_, _, rights)| context.permits_own(class, *rights))
 }
 
 /// Returns whether this is a table or view that is listed.
@@ -273,8 +273,10 @@ pub(super) fn constrained_tables<'a>(
 /// Adds the privileges that the user has granted or holds, on a table or on one of its columns.
 fn add_privileges(context: &Context<'_>, class: &Class, column: Option<&str>, rows: &mut Rows) {
     let (owner, own) = (class.owner(), context.scope.user.map_or(0, oid::user));
-    for (grantee, rights) in
-        class.grants().into_iter().filter(|(grantee, _)| own == owner || [0, own].contains(grantee))
+    for (grantee, rights) in context
+        .grants(class)
+        .into_iter()
+        .filter(|(grantee, _)| own == owner || [0, own].contains(grantee))
     {
         let granted = class.privileges().iter().filter(|(_, _, needed)| rights & needed == *needed);
         for &(_, name, _) in

@@ -181,7 +181,7 @@ pub(super) fn sequence(context: &Context<'_>, class: &Class, rows: &mut Rows) ->
 /// Returns the last value of a sequence, if it has been used and the user may read it.
 fn last_value(context: &Context<'_>, class: &Class) -> Result<Datum> {
     let Some(relation) =
-        class.relation.as_ref().filter(|_| class.permits(context.scope.user, RIGHT_SELECT))
+        class.relation.as_ref().filter(|_| context.permits_own(class, RIGHT_SELECT))
     else {
         return Ok(Datum::Null);
     };

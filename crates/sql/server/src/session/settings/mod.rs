@@ -105,6 +105,7 @@ impl Settings {
             severity_min: Severity::Notice,
         };
         settings.values.insert("session_authorization".into(), login.role.as_str().into());
+        settings.values.insert("in_hot_standby".into(), on_off(login.is_on_reader).into());
         if let Some(schema) = login.database_schema() {
             settings.search_path = Arc::new([schema.to_owned()]);
             settings.values.insert("search_path".into(), (*quote_identifier(schema)).into());
@@ -120,6 +121,11 @@ impl Settings {
     /// Returns the stored value of a parameter.
     fn value(&self, parameter: &Parameter) -> &str {
         match parameter.name {
+            "transaction_read_only"
+                if self.values.get("in_hot_standby").is_some_and(|it| &**it == "on") =>
+            {
+                "on"
+            }
             "transaction_read_only" => on_off(self.is_read_only),
             "transaction_isolation" => self.isolation,
             name => self.values.get(name).map_or(parameter.default, |value| value),
