@@ -172,7 +172,7 @@ impl Entries {
         let (key, record) = (row.key, &row.record);
         let due = timer_of(record)
             .map(|(due_ms, _)| entry(Index::Due, &[&due_ms.to_be_bytes(), &[table as u8]], 0, key));
-        let other = match record {
+        let open = match record {
             Record::Schedule(it) if is_open(it) => {
                 Some(entry(Index::Schedules, &[&it.payer.0], 0, key))
             }
@@ -182,16 +182,18 @@ impl Entries {
                 let (token, age) = (it.token.0.to_be_bytes(), (!it.created_ms).to_be_bytes());
                 Some(entry(Index::Holds, &[&it.from.0, &token, &age], 0, inverted(key)))
             }
-            Record::Row(it) => {
-                let (number, height) = (it.relation.0, row.location().height);
-                Some(entry(Index::Changes, &[&number.to_be_bytes(), &height.to_be_bytes()], 0, key))
-            }
             _ => None,
+        };
+        let change = if let Record::Row(it) = record {
+            let (number, height) = (it.relation.0, row.location().height);
+            Some(entry(Index::Changes, &[&number.to_be_bytes(), &height.to_be_bytes()], 0, key))
+        } else {
+            None
         };
         let mention = |(of, item): (Table, RowKey)| {
             entry(Index::Mentions, &[&[of as u8], item_id(&item), &[table as u8]], 0, key)
         };
-        Self([due, other], mentioned_items(record).map(mention).collect())
+        Self([due, open.or(change)], mentioned_items(record).map(mention).collect())
     }
 }
 
