@@ -25,7 +25,7 @@ pub struct IndexDefinition {
     /// Of the table, only the values that the key's columns have in rows that were written before
     /// those were added.
     added: Definition,
-    /// The declaration from whose text the key was compiled, if the table does not have its programs.
+    /// The declaration from whose text the key was compiled, if the table lacks its programs.
     source: Option<Index>,
 }
 
@@ -146,7 +146,7 @@ impl IndexDefinition {
             .unwrap_or_else(|_| Some(self.columns().map_or(Self::UNKNOWN_KEY.into(), plain)))
     }
 
-    /// Returns the entry of a row, if it has one. Entries sort by their values, and then by row key.
+    /// Returns the entry of a row, if it has one. Entries sort by value, and then by row key.
     #[must_use]
     pub fn entry(&self, key: RowKey, values: &[Value]) -> Option<IndexEntry> {
         Some([&self.sort_key(values)?[..], &[0], &key.0.0].concat().into())

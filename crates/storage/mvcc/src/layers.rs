@@ -1,4 +1,4 @@
-//! A sorted map of bytes in three layers: the buffer, the buffer that is being flushed, and the tree.
+//! A sorted map of bytes in three layers: the buffer, the one being flushed, and the tree.
 //!
 //! Removed keys and deleted rows are *dead* entries. They stay until a compaction or a retirement,
 //! so a scan from the head of a queue would step over all of its finished jobs. A scan therefore

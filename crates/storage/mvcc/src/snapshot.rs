@@ -217,8 +217,8 @@ impl Snapshot {
         shared.change(&writing, |view| gaps.into_iter().try_for_each(|it| view.layers.add_gap(it)))
     }
 
-    /// Returns up to `limit` entries of an index of a user table, from `from` to before `to`, or the
-    /// last ones in descending order if `is_reversed`. If the index is incomplete, this instead
+    /// Returns up to `limit` entries of an index of a user table, from `from` to before `to`, or
+    /// the last ones in descending order if `is_reversed`. If the index is incomplete, this instead
     /// takes a short step to build it and returns `None`; the caller repeats the call.
     ///
     /// # Errors

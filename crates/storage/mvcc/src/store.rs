@@ -219,8 +219,8 @@ impl MvccStore {
         Self::with(View::default(), None, limits)
     }
 
-    /// Opens the store in `directory` as of its last flush, or creates an empty one. If another store
-    /// is open there, this waits until it is closed.
+    /// Opens the store in `directory` as of its last flush, or creates an empty one. If another
+    /// store is open there, this waits until it is closed.
     ///
     /// # Errors
     /// After [`StoreError::Damaged`], [delete](MvccStore::delete) the store and open it again.

@@ -336,7 +336,7 @@ impl State {
         }
     }
 
-    /// Frees a bounded part of the dropped indexes. Freeing a large one at once would stall a block.
+    /// Frees a bounded part of the dropped indexes. Freeing a large one whole would stall a block.
     pub(super) fn free_dropped_indexes(&mut self) {
         let mut room = FREED_PER_BLOCK_MAX;
         while room > 0

@@ -170,7 +170,7 @@ impl Scope {
         Viewer { reach: self.reach, users: self.user.as_slice(), zones: &[] }
     }
 
-    /// Returns whether a login that acts as `user` may read a built-in table, given these relations.
+    /// Returns whether a login that acts as `user` may read a built-in table under `grants`.
     /// Where anyone can log in as an operator, a table is public until its first grant.
     pub(crate) fn is_granted(&self, grants: &Catalog, user: Option<UserId>, table: &str) -> bool {
         let logins = &self.storage.authenticator;
