@@ -83,7 +83,7 @@ pub struct AgreeArgs {
     /// The id of the netting, for the mode confidential.
     #[arg(long, value_name = "ID")]
     netting: Option<NettingId>,
-    /// Stop the payments in both directions. What is owed can still be settled.
+    /// Stop the payments in both directions. Reversals and settlement remain possible.
     #[arg(long, conflicts_with = "enable")]
     disable: bool,
     /// Allow the payments again.

@@ -40,10 +40,11 @@ pub enum SettlementMode {
 )]
 #[serde(deny_unknown_fields)]
 pub struct InterbankTerms {
-    /// If false, no payment passes in either direction. What is owed can still be settled.
+    /// If false, only reversals pass, in either direction. What is owed can still be settled.
     pub enabled: bool,
     /// The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement,
-    /// it limits each payment. In a confidential netting, nothing is offset against it.
+    /// it limits each payment. In a confidential netting, nothing is offset against it. Reversals
+    /// can raise the debt to twice this amount.
     #[serde(rename = "limit_minor")]
     pub limit: Amount,
     /// The token in which the banks settle.

@@ -137,8 +137,8 @@ pub fn reversed_order(world: &mut World) -> Movement {
 }
 
 /// Makes Ann and Bob the banks, which settle in a token that has the world's rules but no
-/// reversals. Returns the settlement of a payment from Ann's customer to Bob's.
-fn settlement(world: &mut World, mode: SettlementMode) -> Movement {
+/// reversals. Returns a payment from Ann's customer to Bob's, or the round after it if `is_round`.
+fn settlement(world: &mut World, mode: SettlementMode, is_round: bool) -> Movement {
     let charter = Policy { reversal: None, ..world.charter.clone() };
     let token = world.create_token(Financial, "RESERVE", charter);
     let other = create_token(&mut world.zones.fz, "OTHER", Policy::default(), &[]);
@@ -151,7 +151,7 @@ fn settlement(world: &mut World, mode: SettlementMode) -> Movement {
     let payment = payment(world, "dan", PLAIN, ("cat", other));
     let movement = if !agreed.is_ok() {
         ann_to_bob(world, move |_| agreed.code().to_owned())
-    } else if mode == SettlementMode::Netting {
+    } else if is_round {
         world.zones.ok(Financial, &["dan"], payment);
         signed(world, "bob", Operation::NetInterbank { token: other, settlement_token: token })
     } else {
@@ -161,9 +161,14 @@ fn settlement(world: &mut World, mode: SettlementMode) -> Movement {
 }
 
 pub fn immediate_settlement(world: &mut World) -> Movement {
-    settlement(world, SettlementMode::Immediate)
+    settlement(world, SettlementMode::Immediate, false)
 }
 
 pub fn netting_round(world: &mut World) -> Movement {
-    settlement(world, SettlementMode::Netting)
+    settlement(world, SettlementMode::Netting, true)
+}
+
+/// A payment that only creates a debt. It needs no funds, but the other rules bind both banks.
+pub fn netted_payment(world: &mut World) -> Movement {
+    settlement(world, SettlementMode::Netting, false).except(&["floor and credit"], "–")
 }

@@ -57,7 +57,9 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Redemption" => vec![redemption],
         "Redemption that completes an approved proposal" => vec![approved_redemption],
         "Imported entry" => vec![imported_credit, imported_debit, imported_both],
-        "Settlement between two banks" => vec![banks::immediate_settlement, banks::netting_round],
+        "Settlement between two banks" => {
+            vec![banks::immediate_settlement, banks::netting_round, banks::netted_payment]
+        }
         "Reversal" => [
             vec![reversed as Path, partly_reversed, banks::reversed_order],
             banks::legs!(banks::reversed),

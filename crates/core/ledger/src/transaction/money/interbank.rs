@@ -8,7 +8,9 @@
 //!
 //! # Invariants
 //! - Both legs and the obligation have the same amount.
-//! - No payment makes one bank owe another more than that bank's limit.
+//! - No payment makes one bank owe another more than that bank's limit, and no reversal more than
+//!   twice the limit.
+//! - A rule that would stop two banks from settling stops the payments between them, in every mode.
 
 use crate::state::State;
 use crate::transaction::money::reason::MoveReason;
@@ -40,6 +42,34 @@ impl Agreement {
         let posting = Posting::new(PostingKind::Settlement, own.settlement_token, accounts, amount);
         Movement::new(MoveReason::Settlement, posting)
     }
+
+    /// Checks the other bank's limit after this one has sent `amount`, and returns the part of it
+    /// that must settle in the same transaction.
+    fn due_at_once(&self, amount: Amount, reason: MoveReason) -> Result<Amount, ResultCode> {
+        let (own, is_reversal) = (&self.own, reason == MoveReason::Reversal);
+        let owed = match own.terms.mode {
+            // This bank could make the other seem to owe it, by not confirming what was settled.
+            SettlementMode::Confidential(_) => own.sent.outstanding().0,
+            SettlementMode::Immediate | SettlementMode::Netting => own.unsettled().loss(),
+        };
+        // A thief must not prevent a reversal by filling the limit. Without any bound, however, a
+        // failing bank could reverse all payments for which it has already been paid.
+        let credit = self.other.terms.limit.0 * if is_reversal { 2 } else { 1 };
+        let excess = Amount(owed.saturating_sub(credit)).min(amount);
+        match own.terms.mode {
+            SettlementMode::Immediate if is_reversal || excess == Amount::ZERO => Ok(amount),
+            SettlementMode::Netting if is_reversal => Ok(excess),
+            SettlementMode::Immediate
+            | SettlementMode::Netting
+            | SettlementMode::Confidential(_) => {
+                if excess == Amount::ZERO {
+                    Ok(excess)
+                } else {
+                    Err(ResultCode::InterbankLimit)
+                }
+            }
+        }
+    }
 }
 
 impl Transaction<'_> {
@@ -65,8 +95,17 @@ impl Transaction<'_> {
             && is_authorised(other)
     }
 
-    fn active_agreement(&self, token: TokenId, other: TokenId) -> Option<Agreement> {
-        let is_usable = |terms: InterbankTerms| terms.enabled && self.can_be_paid_under(terms);
+    /// Returns the agreement if a movement for `reason` can pass under it. A bank disables its
+    /// terms when it discovers a fraud, and the stolen money must still come back.
+    fn usable_agreement(
+        &self,
+        token: TokenId,
+        other: TokenId,
+        reason: MoveReason,
+    ) -> Option<Agreement> {
+        let is_usable = |terms: InterbankTerms| {
+            (terms.enabled || reason == MoveReason::Reversal) && self.can_be_paid_under(terms)
+        };
         let agreement = self.agreement(token, other).filter(|it| self.can_settle(it));
         agreement.filter(|it| is_usable(it.own.terms) && is_usable(it.other.terms))
     }
@@ -110,7 +149,7 @@ impl Transaction<'_> {
         payee_token: TokenId,
     ) -> Result<FeeCharge, ResultCode> {
         let Posting { token, from, to, amount, .. } = movement.posting;
-        let agreement = self.active_agreement(token, payee_token);
+        let agreement = self.usable_agreement(token, payee_token, movement.reason);
         let agreement = agreement.ok_or(ResultCode::NoInterbankAgreement)?;
         let remote = |token, account: Account| Account::Interbank {
             token,
@@ -131,29 +170,30 @@ impl Transaction<'_> {
             code => code,
         })?;
         if !self.skips_others_rules() {
-            self.record_obligation(agreement, amount)?;
+            self.record_obligation(agreement, amount, movement.reason)?;
         }
         Ok(fee)
     }
 
-    fn record_obligation(&mut self, mut agreement: Agreement, amount: Amount) -> OperationResult {
-        let own = &mut agreement.own;
-        own.sent.total = own.sent.total.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
-        let owed = match own.terms.mode {
-            // This bank could make the other seem to owe it, by not confirming what was settled.
-            SettlementMode::Confidential(_) => own.sent.outstanding().0,
-            SettlementMode::Immediate | SettlementMode::Netting => own.unsettled().loss(),
-        };
-        if owed > agreement.other.terms.limit.0 {
-            return Err(ResultCode::InterbankLimit);
-        }
-        if own.terms.mode == SettlementMode::Immediate {
-            own.sent.settled = own.sent.total;
-            // The customer must not take a bank's freeze, limit or lack of funds for its own.
+    fn record_obligation(
+        &mut self,
+        mut agreement: Agreement,
+        amount: Amount,
+        reason: MoveReason,
+    ) -> OperationResult {
+        let sent = &mut agreement.own.sent;
+        sent.total = sent.total.checked_add(amount).ok_or(ResultCode::SupplyOverflow)?;
+        let due = agreement.due_at_once(amount, reason)?;
+        agreement.own.sent.settled.0 += due.0;
+        let settled = if due == Amount::ZERO {
+            // A frozen bank could otherwise spend its claims and its credit.
+            self.check_movement(&agreement.settlement(amount))
+        } else {
             // Without a savepoint, a balance limit would be reported only at the very end.
-            let settled = self.atomically(|tx| tx.move_money(agreement.settlement(amount)));
-            settled.or(Err(ResultCode::SettlementFailed))?;
-        }
+            self.atomically(|tx| tx.move_money(agreement.settlement(due))).map(drop)
+        };
+        // The customer must not take a bank's freeze, limit or lack of funds for its own.
+        settled.or(Err(ResultCode::SettlementFailed))?;
         self.put_agreement(agreement);
         Ok(())
     }
@@ -163,6 +203,6 @@ impl State {
     /// Returns whether payments can pass between the banks of two tokens.
     #[must_use]
     pub fn has_active_agreement(&self, token: TokenId, other: TokenId) -> bool {
-        self.read(|tx| tx.active_agreement(token, other).is_some())
+        self.read(|tx| tx.usable_agreement(token, other, MoveReason::Transfer).is_some())
     }
 }
