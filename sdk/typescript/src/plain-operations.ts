@@ -601,7 +601,7 @@ export abstract class PlainBuilder extends Steps {
     }));
   }
 
-  /** Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet. */
+  /** Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet. */
   netInterbank({ token, settlementToken, ...rest }: args.NetInterbank): this {
     return this.strict(rest, async () => withExactUnits({
       type: "net_interbank",
@@ -930,7 +930,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).classify(rest).submit();
   }
 
-  /** Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet. */
+  /** Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet. */
   netInterbank({ idempotencyKey, signal, ...rest }: args.Submit<args.NetInterbank>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).netInterbank(rest).submit();
   }

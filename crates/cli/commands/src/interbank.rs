@@ -37,10 +37,10 @@ pub enum InterbankCommand {
         /// The bank's token: symbol or number.
         token: String,
     },
-    /// Run a netting round among a bank and all that have agreed with it on netting.
+    /// Run a netting round among a bank and all that netting agreements connect to it.
     #[command(after_help = "Example:\n  kanjo interbank net AJPY\n\n\
-        The owner of the bank's settlement wallet signs. A debt that its debtor cannot fund stays\n\
-        open for the next round.")]
+        The owner of the bank's settlement wallet signs. What a debtor cannot fund stays open\n\
+        for the next round.")]
     Net(NetArgs),
     /// As the creditor, confirm that another bank has settled elsewhere.
     #[command(after_help = "Example:\n  kanjo interbank confirm BJPY AJPY --total 6000\n\n\

@@ -9,6 +9,7 @@
 //!   signs its obligations and a commitment to their total. A round sums the commitments, and each
 //!   bank proves that it can pay. The result is a publicly verifiable [`settlement`].
 //! - [`gridlock`]: selects the payments to defer when not all can be paid (Bech and Soramäki 2001).
+//! - [`clearing`]: settles debts in part, when their debtors cannot pay all.
 //! - [`commitment`]: Pedersen commitments and range proofs.
 //!
 //! # Data flow
@@ -31,6 +32,7 @@
 #![forbid(unsafe_code)]
 
 pub mod bilateral;
+pub mod clearing;
 pub mod commitment;
 pub mod gridlock;
 pub mod message;

@@ -1313,7 +1313,7 @@ class PlainOperations(Operations[R]):
         settlement_token: TokenRef,
         **options: Unpack[Options],
     ) -> R:
-        """Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet.
+        """Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet.
 
         Args:
             token: The bank's token.

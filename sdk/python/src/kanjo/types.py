@@ -1546,8 +1546,8 @@ SettlementMode: TypeAlias = Literal["immediate", "netting"] | SettlementModeConf
 @dataclass(frozen=True, kw_only=True, slots=True)
 class InterbankTerms:
     "What a bank has agreed to with another. Payments need both banks' terms, with the same settlement token and mode."
-    enabled: bool  # If false, no payment passes in either direction. What is owed can still be settled.
-    limit_minor: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it.
+    enabled: bool  # If false, only reversals pass, in either direction. What is owed can still be settled.
+    limit_minor: Amount  # The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing is offset against it. Reversals can raise the debt to twice this amount.
     settlement_token: TokenId  # The token in which the banks settle.
     wallet: WalletId  # The wallet from and to which this bank settles.
     mode: SettlementMode  # How the banks settle.
@@ -2062,7 +2062,7 @@ class OperationInterbankTransfer:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationNetInterbank:
-    "Runs a netting round among a bank and all that have agreed with it on netting in one token. Each pays or receives only its net amount. Signed by the owner of its settlement wallet."
+    "Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet."
     token: TokenId  # The bank's token.
     settlement_token: TokenId  # The settlement token.
 

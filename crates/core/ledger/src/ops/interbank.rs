@@ -15,15 +15,20 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
-use kanjo_netting::gridlock::{Limits, QueuedPayment, resolve};
+use kanjo_netting::clearing::{Debt, clear};
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::journal::PostingKind;
-use kanjo_types::money::{Role, Scope, WAITING_MAX};
+use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
 use kanjo_types::transaction::InterbankTransfer;
-use kanjo_types::{Amount, TokenId, WalletId};
+use kanjo_types::{Amount, TokenId};
+
+/// The number of banks at which a round stops adding more distant ones, and the number of
+/// agreements that it reads of each. One bank could otherwise make all rounds exceed the limit on
+/// work, by connecting sham banks.
+const ROUND_BANKS_MAX: usize = 64;
 
 pub(crate) fn set_interbank_terms(
     tx: &mut Transaction<'_>,
@@ -126,30 +131,49 @@ fn netted_agreement(
     })
 }
 
-/// Returns the bank of `token` and those that net with it under terms whose wallet's owner has
-/// signed.
+/// Returns the netted agreements among the first `count` agreements of the bank of `token`.
+fn netted_agreements(
+    tx: &Transaction<'_>,
+    token: TokenId,
+    settlement_token: TokenId,
+    count: usize,
+) -> Result<Vec<Agreement>, ResultCode> {
+    let ((first, last), mut agreements) = (RowKey::range_of_token(token), Vec::new());
+    for row in tx.committed().range(Table::InterbankAgreements, first, last).take(count) {
+        tx.charge_work(OPERATION)?;
+        let other = InterbankRecord::from_record(&row.record).map(|it| it.other);
+        agreements.extend(other.and_then(|it| netted_agreement(tx, token, it, settlement_token)));
+    }
+    Ok(agreements)
+}
+
+/// Returns the bank of `token`, all that net with it, and the nearest of those that are connected
+/// to these. The owner of one of the bank's settlement wallets must have signed.
 fn round_members(
     tx: &Transaction<'_>,
     token: TokenId,
     settlement_token: TokenId,
 ) -> Result<Vec<TokenId>, ResultCode> {
-    let ((first, last), mut members) = (RowKey::range_of_token(token), Vec::new());
-    for row in tx.committed().range(Table::InterbankAgreements, first, last) {
-        tx.charge_work(OPERATION)?;
-        let other = InterbankRecord::from_record(&row.record).map(|it| it.other);
-        let agreement = other.and_then(|it| netted_agreement(tx, token, it, settlement_token));
-        members.extend(other.filter(|_| agreement.is_some_and(|it| is_signed(tx, &it.own))));
-    }
-    if members.is_empty() {
+    let own = netted_agreements(tx, token, settlement_token, usize::MAX)?;
+    if !own.iter().any(|it| is_signed(tx, &it.own)) {
         return Err(ResultCode::NoInterbankAgreement);
     }
-    members.push(token);
+    let mut members: Vec<_> =
+        [token].into_iter().chain(own.iter().map(|it| it.own.other)).collect();
+    for next in 1..ROUND_BANKS_MAX {
+        let Some(&bank) = members.get(next) else { break };
+        for Agreement { own, .. } in netted_agreements(tx, bank, settlement_token, ROUND_BANKS_MAX)?
+        {
+            if members.len() < ROUND_BANKS_MAX && !members.contains(&own.other) {
+                members.push(own.other);
+            }
+        }
+    }
     members.sort_unstable();
     Ok(members)
 }
 
-/// Settles the net debts among the members of a round, as far as their funds allow (Bech and
-/// Soramäki 2001). The debt of one bank to another settles whole or not at all.
+/// Settles the net debts among the members of a round, as far as their funds allow.
 pub(crate) fn net_interbank(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -160,43 +184,51 @@ pub(crate) fn net_interbank(
     tx.charge_work(OPERATION * members.len().saturating_pow(2).min(u32::MAX as usize))?;
     let pairs = members.iter().flat_map(|own| members.iter().map(move |other| (*own, *other)));
     let pairs = pairs.filter(|(own, other)| own < other);
-    let (mut offset, mut debts) = (Vec::new(), Vec::new());
+    // In each of these agreements, `own` is the debtor's side.
+    let mut open = Vec::new();
     for agreement in
         pairs.filter_map(|(own, other)| netted_agreement(tx, own, other, settlement_token))
     {
         let is_creditor = agreement.own.unsettled().gain() > 0;
         let debtor = if is_creditor { agreement.swapped() } else { agreement };
         let amount = Amount(debtor.own.unsettled().loss());
-        if amount == Amount::ZERO {
-            offset.extend((debtor.own.sent.outstanding() > Amount::ZERO).then_some(debtor));
-        } else if amount <= WAITING_MAX && tx.check_movement(&debtor.settlement(amount)).is_ok() {
-            debts.push((debtor, amount));
-        }
+        let may_pay =
+            amount == Amount::ZERO || tx.check_movement(&debtor.settlement(amount)).is_ok();
+        open.extend((debtor.own.sent.outstanding() > Amount::ZERO && may_pay).then_some(debtor));
     }
-    let owners: Vec<_> =
-        debts.iter().map(|(it, _)| tx.owner_of_actor(it.own.terms.wallet)).collect();
-    tx.depend_on_funds_of(owners);
-    let mut settles = affordable(tx, settlement_token, &debts).into_iter();
-    debts.retain(|_| settles.next() == Some(true));
-    if debts.is_empty() && offset.is_empty() {
+    let paid = affordable(tx, settlement_token, &open)?;
+    let mut settled: Vec<_> = open.into_iter().zip(paid).collect();
+    settled.retain(|(it, paid)| *paid > Amount::ZERO || it.own.unsettled().is_zero());
+    if settled.is_empty() {
         return Err(ResultCode::NothingSettles);
     }
-    tx.move_netted(debts.iter().map(|(debtor, amount)| debtor.settlement(*amount)).collect())?;
-    for mut agreement in debts.into_iter().map(|(debtor, _)| debtor).chain(offset) {
+    let payments = settled.iter().filter(|(_, paid)| *paid > Amount::ZERO);
+    tx.move_netted(payments.map(|(debtor, paid)| debtor.settlement(*paid)).collect())?;
+    for (mut agreement, paid) in settled {
         let InterbankRecord { sent, received, .. } = &mut agreement.own;
-        (sent.settled, received.settled) = (sent.total, received.total);
+        sent.settled.0 += received.outstanding().0 + paid.0;
+        received.settled = received.total;
         tx.put_agreement(agreement);
     }
     Ok(())
 }
 
-/// Returns for each debt whether it can settle together with the others that can.
-fn affordable(tx: &Transaction<'_>, token: TokenId, debts: &[(Agreement, Amount)]) -> Vec<bool> {
-    let queued = |(it, amount): &(Agreement, Amount)| {
-        let (payer, payee) = (it.own.terms.wallet, it.other.terms.wallet);
-        QueuedPayment { payer, payee, amount: amount.0, priority: 0 }
+/// Returns how much of its net debt each debtor can pay, if the others pay theirs.
+fn affordable(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    debtors: &[Agreement],
+) -> Result<Vec<Amount>, ResultCode> {
+    tx.charge_work(debtors.len().saturating_pow(2))?;
+    let debt = |Agreement { own, other }: &Agreement| Debt {
+        debtor: own.terms.wallet,
+        creditor: other.terms.wallet,
+        amount: own.unsettled().loss(),
     };
-    let queue: Vec<QueuedPayment<WalletId>> = debts.iter().map(queued).collect();
-    let funds = queue.iter().map(|it| (it.payer, tx.spendable(it.payer, token).0)).collect();
-    resolve(&queue, &Limits { funds, ..Limits::default() }).settles
+    let debts: Vec<_> = debtors.iter().map(debt).collect();
+    let payers = || debts.iter().filter(|it| it.amount > 0).map(|it| it.debtor);
+    let owners: Vec<_> = payers().map(|it| tx.owner_of_actor(it)).collect();
+    tx.depend_on_funds_of(owners);
+    let funds = payers().map(|it| (it, tx.spendable(it, token).0)).collect();
+    Ok(clear(&debts, funds).into_iter().map(Amount).collect())
 }

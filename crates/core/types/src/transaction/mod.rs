@@ -674,8 +674,9 @@ pub enum Operation {
     /// Pays a customer of another bank at par: redeems one token, issues the other, and makes the
     /// payer's bank owe the amount. Signed by the owner of the paying wallet.
     InterbankTransfer(InterbankTransfer),
-    /// Runs a netting round among a bank and all that have agreed with it on netting in one token.
-    /// Each pays or receives only its net amount. Signed by the owner of its settlement wallet.
+    /// Runs a netting round among a bank and all that netting agreements in one token connect to
+    /// it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement
+    /// wallet.
     NetInterbank {
         /// The bank's token.
         token: TokenId,

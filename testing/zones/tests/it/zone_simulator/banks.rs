@@ -54,9 +54,20 @@ pub fn check_banks(zones: &Economy) -> Checked {
             "1: the reserves of bank {token} do not match what it has settled"
         );
         ensure!(own.sent == other.received, "1: the banks disagree on what {token} has sent");
-        ensure!(own.unsettled().loss() <= LIMIT, "1: bank {token} owes more than its limit");
+        let excess = own.unsettled().loss().saturating_sub(LIMIT);
+        ensure!(
+            excess == 0 || excess <= reversed_to_other_bank(zones, token).min(LIMIT),
+            "1: bank {token} owes more than its limit"
+        );
     }
     Ok(())
+}
+
+fn reversed_to_other_bank(zones: &Economy, token: TokenId) -> u128 {
+    let entries = zones.fz.blocks.iter().flat_map(|block| &block.entries);
+    let postings = entries.flat_map(|entry| entry.postings().unwrap());
+    let leaving = postings.filter(|it| it.token == token && it.to.other_token().is_some());
+    leaving.filter(|it| it.kind == PostingKind::Reversal).map(|it| it.amount.0).sum()
 }
 
 impl World {
