@@ -10,6 +10,9 @@ use std::ops::Range;
 /// Default number of seeds, starting at 0. `KANJO_SIM_SEEDS` overrides it, as in `cargo xtask e2e
 /// sim`.
 const SEEDS: u64 = 18;
+/// The most seeds that are added until each fault has hit a pipelined append. Some hit only about
+/// one run in ten, and any change to the node moves them to other seeds.
+const FURTHER_SEEDS_MAX: u64 = 60;
 
 /// The kinds of operation that must succeed in the default seeds.
 const OPERATIONS: &str = "CreateUser CreateToken Issue Transfer Parties Require Reserve \
@@ -61,7 +64,10 @@ fn invariants_hold_for_all_seeds() {
     let mut operations = BTreeMap::<String, u64>::new();
     let mut window_faults = [0; 4];
     let seeds = seeds();
-    for seed in 0..seeds {
+    for seed in 0..seeds + FURTHER_SEEDS_MAX {
+        if seed >= seeds && !window_faults.contains(&0) {
+            break;
+        }
         let report = simulate(seed, Options { skips_outage: is_short && seed % 6 > 0, ..options });
         assert!(report.violations.is_empty(), "{}", show(&report));
         assert!(report.proofs > 0, "seed {seed}: no proof was checked");

@@ -250,6 +250,7 @@ fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Resul
                     || (is_netted && NOT_NETTED.contains(&outcome))
                     || outcome == "settlement_failed"
                     || (outcome == "no_interbank_agreement" && probe.codes == ["wallet_closed"])
+                    || (outcome == "no_interbank_agreement" && is_netted && column == "fee")
                     || (cell == "sum" && outcome == "insufficient_funds")
                     || (is_increase && outcome == "excess_declined"))
         }
