@@ -258,6 +258,12 @@ fn only_an_operator_puts_a_relation_into_the_schema_of_grants() {
         let change = Box::new(RelationChange::Create { schema, name: "wallets".to_owned(), kind });
         let created = Operation::Define { relation: None, expected: Hash::ZERO, change };
         assert_eq!(bench.run(vec![created]).result, expected);
+        for schema in ["kanjo", "kanjo_history", "pg_temp_1"].map(str::to_owned) {
+            let (name, kind) = ("balances".to_owned(), RelationKind::View(View::default()));
+            let change = Box::new(RelationChange::Create { schema, name, kind });
+            let created = Operation::Define { relation: None, expected: Hash::ZERO, change };
+            assert_eq!(bench.run(vec![created]).result, ResultCode::NotPermitted);
+        }
     }
 }
 

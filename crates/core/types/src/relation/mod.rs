@@ -323,6 +323,13 @@ impl RelationRecord {
     }
 }
 
+/// Returns whether SQL keeps built-in relations in a schema, so that nobody can define any there.
+#[must_use]
+pub fn is_builtin_schema(schema: &str) -> bool {
+    schema.starts_with("pg_")
+        || matches!(schema, "information_schema" | "kanjo" | "kanjo_history" | "kanjo_log")
+}
+
 /// The schema change of a `define` operation.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

@@ -249,6 +249,13 @@ impl Editor {
         if relation.is_temporary() {
             return Err(SqlError::not_supported("a temporary relation cannot be given away"));
         }
+        if matches!(relation.record.kind, RelationKind::View(_))
+            && !self.context.engine.authenticator.is_operator(self.user)
+        {
+            let message = "only an operator can give a view or type to another user";
+            return Err(SqlError::new(code::NOT_PERMITTED, message)
+                .hint("A view reads with its owner's privileges. Let that user create it."));
+        }
         let given = self.with_sequences(relation, "owner")?;
         given.iter().try_for_each(|it| {
             self.change(it.record.number, |record| record.give_to(owner)).map(drop)

@@ -15,6 +15,7 @@ use kanjo_sql_engine::bound::{ColumnId, Expr, ExprKind};
 use kanjo_sql_engine::catalog::TableSchema;
 use kanjo_sql_engine::syntax::{self, ast};
 use kanjo_sql_types::function::Volatility;
+use kanjo_sql_types::text::quote_literal;
 use kanjo_sql_types::{Datum, Environment as _, FixedEnvironment, Modifier, Type};
 use kanjo_types::relation::{Column, ColumnDefault, Definition, Rule};
 use std::collections::BTreeSet;
@@ -44,8 +45,17 @@ pub(crate) fn expression_sql(
     }) {
         Ok(expr) => expr.to_sql(Some(&table), is_pretty, context),
         // Anyone can store any text through the ledger's API, which must not break the catalog.
-        Err(_) => context.check_interrupt().map(|()| text.to_owned()),
+        Err(_) => context.check_interrupt().map(|()| {
+            let is_safe = is_self_contained(text, syntax::parse_expression);
+            if is_safe { text.to_owned() } else { quote_literal(text) }
+        }),
     }
+}
+
+/// Returns whether a stored text parses, and does not end in a comment or a semicolon. Any other
+/// must be quoted: in a dump, it could add statements that run with the privileges of an operator.
+pub(super) fn is_self_contained<T>(text: &str, parse: impl Fn(&str) -> Result<T>) -> bool {
+    parse(text).is_ok() && parse(&format!("({text})")).is_ok()
 }
 
 /// Returns the positions of the columns that an expression reads.

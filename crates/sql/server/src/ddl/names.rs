@@ -8,14 +8,12 @@ use crate::providers::Named;
 use crate::query::catalog::{PUBLIC, Relation, TEMPORARY, schema_name};
 use kanjo_sql_engine::catalog::QualifiedName;
 use kanjo_types::UserId;
-use kanjo_types::relation::{ACL_SCHEMA, Definition, RELATION_NAME_MAX};
+use kanjo_types::relation::{ACL_SCHEMA, Definition, RELATION_NAME_MAX, is_builtin_schema};
 use std::sync::Arc;
 
 /// Returns whether a schema belongs to the system.
 pub(super) fn is_reserved(schema: &str) -> bool {
-    schema.starts_with("pg_")
-        || matches!(schema, "information_schema" | "kanjo" | "kanjo_history" | "kanjo_log")
-        || schema == ACL_SCHEMA
+    is_builtin_schema(schema) || schema == ACL_SCHEMA
 }
 
 pub(super) fn already_exists(name: &str) -> SqlError {

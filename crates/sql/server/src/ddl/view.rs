@@ -7,6 +7,7 @@
 //! - It is bound in a catalog in which its relations have the names and columns that they had when
 //!   it was created. That also fixes what `*` stands for.
 
+use super::expression::is_self_contained;
 use super::statement::{NewView, ObjectKind};
 use super::table::result_columns;
 use super::{Editor, Place, names, state};
@@ -25,6 +26,7 @@ use kanjo_sql_engine::catalog::{
 use kanjo_sql_engine::syntax::ast::Position;
 use kanjo_sql_engine::syntax::{self, Parser, quote_identifier};
 use kanjo_sql_types::function::Function;
+use kanjo_sql_types::text::quote_literal;
 use kanjo_sql_types::{BaseType, Datum, Environment, FixedEnvironment, Type, enums};
 use kanjo_types::relation::{Dependency, RelationKind, View, ViewColumn};
 use std::collections::{BTreeMap, BTreeSet};
@@ -381,6 +383,10 @@ pub(crate) fn view_sql(
     context.check_interrupt()?;
     // Anyone can store any text through the ledger's API, which must not break the catalog.
     let query = query.unwrap_or_else(|_| view.query.clone());
+    let query = match is_self_contained(&query, syntax::parse_statement) {
+        true => query,
+        false => format!("SELECT {}", quote_literal(&query)),
+    };
     let declared = view.columns.iter().map(|column| &column.name);
     if bound
         .and_then(|bound| bound.columns)

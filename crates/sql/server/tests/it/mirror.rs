@@ -276,7 +276,7 @@ async fn what_postgresql_cannot_hold_is_listed_and_does_not_stop_the_mirror() {
     let columns = || {
         ["xmin", "kanjo_key", "doc", "xmin_"].map(str::to_owned).into_iter().zip(kinds).collect()
     };
-    create("kanjo", "journal", columns());
+    create("own", "journal", columns());
     create(&"s".repeat(63), "t", columns());
     create(
         "public",
@@ -298,14 +298,13 @@ async fn what_postgresql_cannot_hold_is_listed_and_does_not_stop_the_mirror() {
     submit(&node, vec![Operation::Write { relation, definition, changes }]);
     target.wait(&node);
     let index =
-        one(&target.sql, "SELECT indexname FROM pg_indexes WHERE schemaname = 'ledger_kanjo'")
-            .await;
-    create("kanjo", &index, columns());
+        one(&target.sql, "SELECT indexname FROM pg_indexes WHERE schemaname = 'ledger_own'").await;
+    create("own", &index, columns());
     submit(&node, payments(&node, 1));
 
     let status = target.wait(&node);
     assert_eq!((status.rejected_tables, status.rejected_rows), (1, 2));
-    let rows = "SELECT xmin__, kanjo_key_, doc FROM ledger_kanjo.journal ORDER BY 1";
+    let rows = "SELECT xmin__, kanjo_key_, doc FROM ledger_own.journal ORDER BY 1";
     assert_eq!(lines(&target.sql, rows).await, ["1|1970-01-01|1", "4|1970-01-02|4"]);
     assert_eq!(
         one(&target.sql, "SELECT count(mirror_name) FROM kanjo_mirror.user_tables").await,

@@ -74,9 +74,13 @@ async fn giving_a_view_away_does_not_borrow_the_new_owners_privileges() {
     let trap = "CREATE VIEW trap AS SELECT * FROM salaries; GRANT SELECT ON trap TO PUBLIC";
     bob.batch_execute(trap).await.unwrap();
     alice.batch_execute("REVOKE SELECT ON salaries FROM bob").await.unwrap();
-    bob.batch_execute("ALTER TABLE trap OWNER TO alice").await.unwrap();
+    assert_eq!(text::code(&bob, "ALTER TABLE trap OWNER TO alice").await, "42501");
     assert_eq!(text::code(&bob, "SELECT * FROM trap").await, "42501");
-    assert!(shown(&alice, "SELECT * FROM trap").await.contains(SECRET));
+
+    let gift = "CREATE VIEW gift AS SELECT * FROM salaries; GRANT SELECT ON gift TO PUBLIC;
+        ALTER VIEW gift OWNER TO bob";
+    alice.batch_execute(gift).await.unwrap();
+    assert_eq!(text::code(&alice, "SELECT * FROM gift").await, "42501");
 }
 
 #[tokio::test]

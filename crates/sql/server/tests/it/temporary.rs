@@ -112,7 +112,7 @@ async fn they_have_no_history_and_no_proofs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_relation_on_the_ledger_cannot_pass_as_temporary_or_read_one() {
+async fn a_view_on_the_ledger_cannot_read_a_temporary_table_or_inject_into_a_dump() {
     let node = Node::start();
     let (alice, bob) = (node.connect("alice").await, node.connect("bob").await);
     let view = |schema: &str, name: &str, query: &str| {
@@ -126,7 +126,11 @@ async fn a_relation_on_the_ledger_cannot_pass_as_temporary_or_read_one() {
             change: Box::new(change),
         }
     };
-    let views = vec![view("pg_temp_1", "p", "SELECT 2"), view("public", "spy", "TABLE pg_temp.t")];
+    let views = vec![
+        view("public", "spy", "TABLE pg_temp.t"),
+        view("public", "escape", "SELECT 1) AS q (a); DROP TABLE p; SELECT * FROM (SELECT 1"),
+        view("public", "remark", "SELECT 1 --"),
+    ];
     let (chain, author) = (node.genesis().chain_id(), node.genesis().user_id("bob").unwrap());
     let builder = TransactionBuilder::new(chain, author).operations(views);
     let signed = builder.sign(&key(2)).unwrap();
@@ -134,8 +138,12 @@ async fn a_relation_on_the_ledger_cannot_pass_as_temporary_or_read_one() {
     count(&bob, "GRANT SELECT ON spy TO PUBLIC").await;
 
     count(&alice, "CREATE TABLE p AS SELECT 1 AS a; CREATE TEMP TABLE t AS SELECT 3 AS a").await;
-    assert_eq!(one(&alice, "TABLE p").await, "1");
     assert_eq!(code(&alice, "TABLE spy").await, "42P01");
+    for name in ["escape", "remark"] {
+        let query = one(&alice, &format!("SELECT pg_get_viewdef('{name}'::regclass)")).await;
+        count(&alice, &format!("CREATE VIEW restored_{name} AS {query}")).await;
+    }
+    assert_eq!(one(&alice, "TABLE p").await, "1");
 }
 
 #[tokio::test(flavor = "multi_thread")]

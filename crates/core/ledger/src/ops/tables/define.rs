@@ -125,6 +125,11 @@ fn changed_relation(
         }
         RelationChange::SetOwner { owner } => {
             tx.check_users_known(&[*owner])?;
+            // A view reads with its owner's privileges, and its new owner might grant it unread.
+            let may_give = tx.signed_by(owner) || tx.settings().is_operator(&tx.author());
+            if matches!(record.kind, RelationKind::View(_)) && !may_give {
+                return Err(ResultCode::NotPermitted);
+            }
             record.give_to(*owner);
         }
         RelationChange::SetComment { comment } => {

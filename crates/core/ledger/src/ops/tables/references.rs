@@ -8,7 +8,7 @@ use crate::work::CONSTRAINT_KEY;
 use kanjo_types::RelationId;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::relation::{
-    ACL_SCHEMA, Constraint, Definition, ForeignKey, RelationKind, RelationRecord,
+    ACL_SCHEMA, Constraint, Definition, ForeignKey, RelationKind, RelationRecord, is_builtin_schema,
 };
 use std::collections::BTreeSet;
 
@@ -26,7 +26,9 @@ pub(super) fn check_definitions(tx: &Transaction<'_>) -> Result<(), Failure> {
     for number in tx.writes.relations.relations.keys() {
         let Some(record) = latest_relation(tx, *number) else { continue };
         let failure = |code| Failure::new(code, *number);
-        if record.schema == ACL_SCHEMA && !tx.settings().is_operator(&tx.author()) {
+        if is_builtin_schema(&record.schema)
+            || record.schema == ACL_SCHEMA && !tx.settings().is_operator(&tx.author())
+        {
             return Err(failure(ResultCode::NotPermitted));
         }
         if !record.dropped
