@@ -109,7 +109,12 @@ fn write_rows(
             write!(f, "{count} rows of table {name} with keys from {from} to {to}")?;
             write_all(f, rows.iter())
         }
+    }?;
+    // The proof has only the present definition, so it cannot show that no column was renamed.
+    if relation.links.version > 1 && !rows.is_empty() {
+        write!(f, "\n  The table has been altered. Its columns may have had other names before.")?;
     }
+    Ok(())
 }
 
 /// Returns whether the row matches the primary key filter.

@@ -109,6 +109,16 @@ fn a_value_that_the_row_does_not_hold_is_marked_and_a_dropped_one_is_shown() {
 }
 
 #[test]
+fn the_names_of_an_altered_table_are_not_attributed_to_the_author() {
+    let mut table = shop_record();
+    table.links.version = 2;
+    let rows = vec![Record::Relation(Box::new(table)), item(1, Some(("pen", "9000")))];
+    let (key, filter) = point_query(1);
+    let text = describe(&Ledger::new(1, rows), key, key, filter);
+    assert!(text.ends_with("Its columns may have had other names before."), "{text}");
+}
+
+#[test]
 fn rows_are_displayed_with_column_names() {
     let ledger = ledger();
     let (key, filter) = point_query(1);

@@ -227,7 +227,11 @@ fn parse_ranges(scope: &Scope, text: &str) -> Result<ProofRequest, SqlError> {
             })?;
             check_privilege(&found.record, scope.user, RIGHT_SELECT)?;
         } else if table != Table::Relations {
-            check_may_prove(scope, table.name())?;
+            // Several SQL tables can show the same rows, such as `balances` and `wallet_states`.
+            let mut shown = StateTable::all(None).filter(|it| it.definition.table == table);
+            if !shown.any(|it| check_may_prove(scope, it.definition.name).is_ok()) {
+                check_may_prove(scope, table.name())?;
+            }
         }
         ranges.push((table, from, to));
     }

@@ -179,7 +179,9 @@ impl Catalog for Resolver {
             }
             Some(Named::Builtin(table)) => {
                 let name = &table.schema().name.clone();
-                if name != PUBLIC_TABLE || is_history {
+                // No grant opens the audit log, which checks for an operator itself.
+                let is_audit_log = table.schema().schema == LOG_SCHEMA && scope.grants.is_some();
+                if (name != PUBLIC_TABLE || is_history) && !is_audit_log {
                     scope.check_reads_builtin(name)?;
                 }
                 // Neither the past nor this server's audit log can conflict with a transaction.

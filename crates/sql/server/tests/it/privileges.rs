@@ -185,6 +185,13 @@ async fn built_in_tables_obey_the_grants_of_operators() {
     alice.batch_execute("REVOKE SELECT ON wallet_states FROM bob").await.unwrap();
     let past = format!("SELECT FROM wallet_states FOR SYSTEM_TIME AS OF {granted}");
     assert_eq!(text::code(&bob, &past).await, "42501");
+
+    // A verifying client asks for the proof of `balances` under the name of the stored table.
+    alice.batch_execute("GRANT SELECT ON balances TO bob").await.unwrap();
+    bob.batch_execute(reads[5]).await.unwrap();
+    let listed = "SELECT grantee FROM information_schema.table_privileges
+        WHERE table_name = 'balances' AND grantee <> grantor";
+    assert_eq!(text::one(&alice, listed).await, "bob");
 }
 
 #[tokio::test]
@@ -202,6 +209,7 @@ async fn a_read_only_server_refuses_writes_and_locks_like_a_standby() {
         "SELECT FROM wallet_states FOR UPDATE",
         "TRUNCATE t",
         "DROP TABLE t",
+        "SELECT 1; LOCK TABLE t",
         "SELECT nextval('t_id_seq')",
         "CREATE TABLE u (id int)",
         "GRANT SELECT ON balances TO bob",

@@ -273,10 +273,13 @@ pub(super) fn constrained_tables<'a>(
 /// Adds the privileges that the user has granted or holds, on a table or on one of its columns.
 fn add_privileges(context: &Context<'_>, class: &Class, column: Option<&str>, rows: &mut Rows) {
     let (owner, own) = (class.owner(), context.scope.user.map_or(0, oid::user));
+    let is_operator = |user| context.scope.storage.authenticator.is_operator(user);
+    let is_grantor =
+        own == owner || class.is_ledger_table() && context.scope.user.is_some_and(is_operator);
     for (grantee, rights) in context
         .grants(class)
         .into_iter()
-        .filter(|(grantee, _)| own == owner || [0, own].contains(grantee))
+        .filter(|(grantee, _)| is_grantor || [0, own].contains(grantee))
     {
         let granted = class.privileges().iter().filter(|(_, _, needed)| rights & needed == *needed);
         for &(_, name, _) in

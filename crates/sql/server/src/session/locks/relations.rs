@@ -157,7 +157,7 @@ impl Backend {
         let (session, context) = (&self.session, StatementContext::new(&self.session));
         let only_reads = mode == Mode::AccessShare;
         if !only_reads {
-            if context.as_of().is_some() {
+            if context.as_of().is_some() || session.login.is_on_reader {
                 context.check_writable("LOCK TABLE")?;
             }
             session.check_takes_locks()?;
