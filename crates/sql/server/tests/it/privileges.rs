@@ -161,6 +161,9 @@ async fn built_in_tables_obey_the_grants_of_operators() {
         alice.batch_execute(&sql.replace("own", "total")).await.unwrap();
     }
     assert!(bob.query(&prepared, &[]).await.is_err());
+    let refusal = bob.batch_execute("TABLE kanjo_log.access").await.unwrap_err();
+    let hint = refusal.as_db_error().unwrap().hint();
+    assert_eq!(hint, Some("only operators of the ledger may read the audit log"));
     assert_eq!(text::one(&bob, may_read).await, "f");
     assert_eq!(text::one(&bob, "SELECT sum FROM total").await, "3000000");
     assert_eq!(text::one(&bob, "SELECT count(*) FROM tokens").await, "2");

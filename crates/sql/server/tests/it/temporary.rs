@@ -7,7 +7,7 @@ use futures_util::SinkExt as _;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_sql_server::Limits;
 use kanjo_types::Operation;
-use kanjo_types::relation::{RelationChange, RelationKind, View, ViewColumn};
+use kanjo_types::relation::{self, RelationChange, RelationKind, View, ViewColumn};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn they_are_private_and_need_neither_a_key_nor_the_ledger() {
@@ -126,7 +126,21 @@ async fn a_view_on_the_ledger_cannot_read_a_temporary_table_or_inject_into_a_dum
             change: Box::new(change),
         }
     };
+    let text = "1); DROP TABLE p; SELECT (1";
+    let default = relation::ColumnDefault::Expression(text.to_owned());
+    let columns = vec![relation::Column {
+        default,
+        ..relation::Column::new("a", relation::ColumnType::Integer)
+    }];
+    let kind =
+        RelationKind::Table(relation::Definition { columns, key: vec![0], ..Default::default() });
+    let change = RelationChange::Create { schema: "public".to_owned(), name: "d".to_owned(), kind };
     let views = vec![
+        Operation::Define {
+            relation: None,
+            expected: kanjo_types::Hash::ZERO,
+            change: Box::new(change),
+        },
         view("public", "spy", "TABLE pg_temp.t"),
         view("public", "escape", "SELECT 1) AS q (a); DROP TABLE p; SELECT * FROM (SELECT 1"),
         view("public", "remark", "SELECT 1 --"),
@@ -144,6 +158,9 @@ async fn a_view_on_the_ledger_cannot_read_a_temporary_table_or_inject_into_a_dum
         count(&alice, &format!("CREATE VIEW restored_{name} AS {query}")).await;
     }
     assert_eq!(one(&alice, "TABLE p").await, "1");
+    let default =
+        "SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = 'd'::regclass";
+    assert_eq!(one(&alice, default).await, format!("'{text}'"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
