@@ -4,7 +4,7 @@ use kanjo_mvcc::{LogError, SnapshotError, StoreError};
 pub(crate) use kanjo_sql_types::{Result, SqlError, code};
 
 /// The hint for a statement that exceeds a limit on memory, time or rows.
-pub const MIRROR_HINT: &str =
+pub(crate) const MIRROR_HINT: &str =
     "run large reports in a PostgreSQL that mirrors the ledger: see 'kanjo mirror --help'";
 
 /// An error of another crate that has an SQLSTATE.

@@ -34,7 +34,6 @@ mod session;
 pub mod temporal;
 pub mod values;
 
-pub use error::MIRROR_HINT;
 pub use follower::{FollowError, Follower, Progress, StoreConfig};
 pub use kanjo_mvcc::Limits as StoreLimits;
 pub use kanjo_sql_types::SqlError;

@@ -45,7 +45,8 @@ pub(crate) fn row(table: Table, key: RowKey) -> Vec<u8> {
 }
 
 /// Returns the row key with which a key or an index entry ends.
-pub(crate) fn row_key_in(key: &[u8]) -> RowKey {
+#[must_use]
+pub fn row_key_in(key: &[u8]) -> RowKey {
     RowKey(Hash(key.last_chunk().copied().unwrap_or_default()))
 }
 

@@ -26,6 +26,7 @@ mod view;
 
 pub use error::{SnapshotError, StoreError};
 pub use index::{IndexDefinition, IndexEntry};
+pub use keys::row_key_in;
 pub use snapshot::{IndexBatch, ScanBatch, ScanOptions, Snapshot};
 pub use source::{LogError, LogSource, RetirementBatch, SearchBatch};
 pub use store::{Limits, MvccStore};

@@ -141,11 +141,16 @@ enum Index {
     Mentions,
 }
 
-/// Returns an entry. `fill` takes the place of whatever `parts` leave out.
-fn entry(index: Index, parts: &[&[u8]], fill: u8, key: RowKey) -> Entry {
-    let mut entry = [fill; ENTRY_BYTES];
-    let start = std::iter::once(index as u8).chain(parts.iter().copied().flatten().copied());
+/// Returns `tag` followed by `parts`. `fill` takes the place of whatever they leave out.
+pub(super) fn padded<const N: usize>(tag: u8, parts: &[&[u8]], fill: u8) -> [u8; N] {
+    let mut entry = [fill; N];
+    let start = std::iter::once(tag).chain(parts.iter().copied().flatten().copied());
     entry.iter_mut().zip(start).for_each(|(to, from)| *to = from);
+    entry
+}
+
+fn entry(index: Index, parts: &[&[u8]], fill: u8, key: RowKey) -> Entry {
+    let mut entry: Entry = padded(index as u8, parts, fill);
     *guaranteed(entry.last_chunk_mut(), "an entry ends with a key") = key.0.0;
     entry
 }

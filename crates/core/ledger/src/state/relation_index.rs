@@ -12,6 +12,7 @@
 //! - No two indexes have the same id, so the entries of a dropped one can be freed gradually.
 
 use crate::state::State;
+use crate::state::indexes::padded;
 use crate::state::relations::{live, possible_rows, working_rows};
 use crate::state::table::Placement;
 use crate::work::CONSTRAINT_KEY;
@@ -128,12 +129,8 @@ enum Section {
     Rows,
 }
 
-/// Returns an entry. `fill` takes the place of whatever `parts` leave out.
 fn entry(section: Section, parts: &[&[u8]], fill: u8) -> KeyEntry {
-    let mut entry = [fill; KEY_ENTRY_BYTES];
-    let start = std::iter::once(section as u8).chain(parts.iter().copied().flatten().copied());
-    entry.iter_mut().zip(start).for_each(|(to, from)| *to = from);
-    entry
+    padded(section as u8, parts, fill)
 }
 
 fn parts_of([_, rest @ ..]: &KeyEntry) -> (IndexId, KeyBytes, RowKey) {

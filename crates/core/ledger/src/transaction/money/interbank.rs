@@ -56,18 +56,13 @@ impl Agreement {
         // failing bank could reverse all payments for which it has already been paid.
         let credit = self.other.terms.limit.0 * if is_reversal { 2 } else { 1 };
         let excess = Amount(owed.saturating_sub(credit)).min(amount);
+        let is_over = excess > Amount::ZERO;
         match own.terms.mode {
-            SettlementMode::Immediate if is_reversal || excess == Amount::ZERO => Ok(amount),
-            SettlementMode::Netting if is_reversal => Ok(excess),
-            SettlementMode::Immediate
-            | SettlementMode::Netting
-            | SettlementMode::Confidential(_) => {
-                if excess == Amount::ZERO {
-                    Ok(excess)
-                } else {
-                    Err(ResultCode::InterbankLimit)
-                }
-            }
+            _ if is_over && !is_reversal => Err(ResultCode::InterbankLimit),
+            // Only the banks' terminals can settle in this mode.
+            SettlementMode::Confidential(_) if is_over => Err(ResultCode::InterbankLimit),
+            SettlementMode::Netting | SettlementMode::Confidential(_) => Ok(excess),
+            SettlementMode::Immediate => Ok(amount),
         }
     }
 }

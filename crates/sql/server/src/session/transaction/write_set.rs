@@ -12,7 +12,7 @@ use super::memory::{Reservation, UncommittedMemory};
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::{Catalog, Relation};
 use imbl::{OrdMap, OrdSet, Vector};
-use kanjo_mvcc::{IndexDefinition, IndexEntry};
+use kanjo_mvcc::{IndexDefinition, IndexEntry, row_key_in};
 use kanjo_types::record::RowKey;
 use kanjo_types::relation::{Definition, RelationKind, RelationRecord};
 use kanjo_types::row::{Value, relation_bounds, relation_of_key};
@@ -181,7 +181,7 @@ impl WriteSet {
             return self.rows_of(relation).map(|(key, _)| *key).collect();
         };
         let entries = entries.range(IndexEntry::from(from)..IndexEntry::from(to));
-        entries.map(|entry| RowKey(Hash(entry.last_chunk().copied().unwrap_or_default()))).collect()
+        entries.map(|entry| row_key_in(entry)).collect()
     }
 
     /// Records the new values of a row of a table or sequence, or its deletion. `before` is the
