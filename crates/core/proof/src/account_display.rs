@@ -3,6 +3,7 @@
 
 use crate::display::MoneyFormat;
 use crate::utc::Utc;
+use kanjo_types::interbank::WalletBankRecord;
 use kanjo_types::label::{ExternalIdRecord, LabelRecord, LabelSubject};
 use kanjo_types::record::auxiliary::{ClosureRecord, RefundRecord};
 use std::fmt::{self, Formatter};
@@ -53,6 +54,14 @@ pub(crate) fn write_refund(
         .iter()
         .filter(|(sum, _)| sum.0 > 0)
         .try_for_each(|(sum, name)| write!(f, ", {} {name}", money(*token, **sum)))
+}
+
+pub(crate) fn write_wallet_bank(f: &mut Formatter<'_>, record: &WalletBankRecord) -> fmt::Result {
+    let tokens: Vec<_> = record.tokens.iter().map(|token| format!("token {token}")).collect();
+    match tokens.as_slice() {
+        [] => write!(f, "wallet {} names no bank", record.wallet),
+        tokens => write!(f, "wallet {} is at the bank of {}", record.wallet, tokens.join(", ")),
+    }
 }
 
 pub(crate) fn write_closure(f: &mut Formatter<'_>, closure: &ClosureRecord) -> fmt::Result {

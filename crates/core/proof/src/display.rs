@@ -1,6 +1,8 @@
 //! One-line, human-readable descriptions of records and row keys.
 
-use crate::account_display::{write_closure, write_external_id, write_label, write_refund};
+use crate::account_display::{
+    write_closure, write_external_id, write_label, write_refund, write_wallet_bank,
+};
 use crate::evm_display as evm;
 use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
@@ -70,6 +72,7 @@ impl Display for RecordLine<'_> {
                 )?;
             }
             Record::Interbank(it) => write_interbank(f, it, money)?,
+            Record::WalletBank(it) => write_wallet_bank(f, it)?,
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule, money)?,
             Record::Authority(authority) => write_authority(f, authority)?,

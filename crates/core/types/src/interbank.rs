@@ -18,6 +18,29 @@ use crate::row_key::{Links, RowKey};
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 
+/// The most tokens that a wallet can name as those of its bank.
+pub const BANKS_MAX: usize = 8;
+
+/// The bank that a wallet's owner has named.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
+pub struct WalletBankRecord {
+    /// The wallet.
+    pub wallet: WalletId,
+    /// Version and hash links.
+    pub links: Links,
+    /// The deposit tokens in which the wallet is paid, in order of preference. It is empty if the
+    /// owner has withdrawn the name.
+    pub tokens: Vec<TokenId>,
+}
+
+pub(crate) fn check_banks(tokens: &[TokenId]) -> FieldResult {
+    let is_repeated = |(index, token)| tokens.iter().take(index).any(|it| it == token);
+    if tokens.len() > BANKS_MAX || tokens.iter().enumerate().any(is_repeated) {
+        return Err((Refusal::InvalidInterbank, "tokens"));
+    }
+    Ok(())
+}
+
 /// How one bank pays what it owes another.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,

@@ -315,7 +315,8 @@ codes! {
         ExcessDeclined = 198, "excess_declined", "The capture above the hold was declined, or a later operation failed. The reason \
             would reveal the payer's funds; capture at most what is on hold.";
         UnknownPaymentRequest = 199, "unknown_payment_request", "There is no such payment request, or it ended long ago.";
-        PaymentRequestMismatch = 200, "payment_request_mismatch", "The token, payee or amount is not that of the payment request.";
+        PaymentRequestMismatch = 200, "payment_request_mismatch", "The payee or amount is not that of the payment request, or the token is \
+            neither the request's nor that of a bank with terms for it.";
         PaymentRequestPaid = 201, "payment_request_paid", "The payment request was already paid.";
         PaymentRequestCancelled = 202, "payment_request_cancelled", "The payee has cancelled the payment request.";
         PaymentRequestExpired = 203, "payment_request_expired", "The payment request has expired; ask the payee for a new one.";
@@ -336,8 +337,8 @@ codes! {
             later date, or reverse that interest first.";
         DateTooEarly = 217, "date_too_early", "Interest cannot be dated before the last day of its period, nor a reversal \
             before its payments.";
-        NoInterbankAgreement = 218, "no_interbank_agreement", "The two tokens' banks have no agreement in force: both must enable \
-            terms with the same settlement token and mode, under which they can still settle.";
+        NoInterbankAgreement = 218, "no_interbank_agreement", "The payee is at another bank, and the two have no agreement in force: both \
+            must enable terms with the same settlement token and mode, under which they can still settle.";
         InterbankLimit = 219, "interbank_limit", "The payer's bank would owe the payee's bank more than their limit; try again \
             after they have settled.";
         SettlementFailed = 220, "settlement_failed", "The payer's bank cannot settle with the payee's bank at present.";
@@ -369,6 +370,7 @@ codes! {
         AlreadyImported = 235, "already_imported", "Another import has covered some of these days of the wallet; leave them out.";
         /// A duplicate: a capture has ended the hold.
         AlreadyCaptured = 236, "already_captured", "The hold was already captured, and that payment stands.";
+        DatedInterbank = 237, "dated_interbank", "A payment to a customer of another bank cannot have a value date.";
     }
 }
 
@@ -465,7 +467,7 @@ codes! {
             payments, and by nothing else but their labels and conditions.";
         InvalidImport = 59, "invalid_import", "An import needs 1 to 20,000 entries.";
         InvalidInterbank = 60, "invalid_interbank", "The two banks' tokens and the settlement token must all differ, and a \
-            limit is at most 2^106.";
+            limit is at most 2^106. A wallet names at most 8 different tokens as its bank's.";
         HiddenBalance = 61, "hidden_balance", "A contract read another customer's balance or allowance, or made a payment that \
             depends on one and did not complete. Without the scope read-all, such a call has no outcome.";
         InvalidTrialBalance = 62, "invalid_trial_balance", "A close needs the lines of its trial balance and their digest: in \

@@ -19,7 +19,7 @@ const OPERATIONS: &str = "CreateUser CreateToken Issue Transfer Parties Require 
     ProposeBundle Schedule RunSchedule SetAttribute SetGuardians Refund Action/Freeze \
     Action/SetTerms Action/SetRole Action/Reverse Define Write RegisterZone RelayPackets \
     RelayPackets/Order Zone/Allow Zone/Bind Zone/Charge Zone/Recall Zone/Sync OpenBooks \
-    SetInterbankTerms InterbankTransfer";
+    SetInterbankTerms SetBank";
 
 /// The kinds that need rarer states, and must succeed within [`SEEDS_FOR_RARE_OPERATIONS`].
 const RARE_OPERATIONS: &str = "CreateWallet Redeem RotateKeys Post Void ExpirePending AgreeBundle \

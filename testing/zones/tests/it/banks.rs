@@ -1,8 +1,8 @@
 //! Orders between two banks, and unbinding.
 
 use crate::economy::{
-    Business, Economy, FEE, FUNDS, Financial, PLAIN, YEN, create_token, interbank_transfer,
-    paid_in, partial_reversal, refund,
+    Business, Economy, FEE, FUNDS, Financial, PLAIN, YEN, create_token, partial_reversal, refund,
+    set_bank, state, transfer,
 };
 use kanjo_types::ResultCode::{self, *};
 use kanjo_types::interbank::SettlementMode;
@@ -43,15 +43,17 @@ fn an_order_pays_a_customer_of_another_bank_within_the_limit() {
     assert_eq!(zones.balances("ann", YEN)[1..], [500 - 2 * FEE; 2]);
     assert_eq!(zones.balances("cat", PLAIN)[1..], [500; 2]);
     assert_eq!(zones.agreement(YEN, PLAIN).unsettled().loss(), 500);
-    let unbound = paid_in(YEN, order(&zones, "cat", YEN, 1));
+    let unbound = order(&zones, "dan", YEN, 1);
     assert_eq!(zones.code(Business, &["ann"], unbound), PayeeNotBound);
 }
 
 #[test]
 fn one_order_of_a_batch_is_refunded_and_reversed_across_banks() {
     let mut zones = two_banks();
+    zones.ok(Financial, &["bob"], zones.unbind("bob", PLAIN));
+    zones.sync();
     for amount in [100, 200] {
-        zones.ok(Business, &["ann"], paid_in(YEN, order(&zones, "bob", PLAIN, amount)));
+        zones.ok(Business, &["ann"], order(&zones, "bob", PLAIN, amount));
     }
     // Each order has two legs, and the one in the payee's token is first.
     let batch = zones.fz.relay_from(&zones.bz);
@@ -72,10 +74,23 @@ fn one_order_of_a_batch_is_refunded_and_reversed_across_banks() {
 fn no_transfer_between_banks_takes_a_zone_wallet() {
     let mut zones = two_banks();
     let (home, bound) = (zones.fz.wallet("ann"), zones.zone_wallet("ann"));
-    for (from, to) in [(home, bound), (bound, home)] {
-        let transfer = interbank_transfer(YEN, from, PLAIN, to, 1);
-        assert_eq!(zones.code(Financial, &["ann"], transfer), ZoneWallet);
+    zones.ok(Financial, &["ann"], set_bank(home, PLAIN));
+    for operation in
+        [transfer(YEN, home, bound, 1), transfer(YEN, bound, home, 1), set_bank(bound, PLAIN)]
+    {
+        assert_eq!(zones.code(Financial, &["ann"], operation), ZoneWallet);
     }
+}
+
+#[test]
+fn an_order_to_a_wallet_outside_the_zone_arrives_at_the_bank_of_that_wallet() {
+    let mut zones = two_banks();
+    let wallet = zones.fz.wallet("dan");
+    zones.ok(Financial, &["dan"], set_bank(wallet, PLAIN));
+    let order = zones.order(("ann", Payee::Wallet(wallet)), YEN, (70, FEE), Vec::new());
+    assert_eq!(pay(&mut zones, order), Ok);
+    assert_eq!([YEN, PLAIN].map(|it| state(&zones.fz, wallet, it).0), [FUNDS, FUNDS + 70]);
+    assert_eq!(zones.agreement(YEN, PLAIN).unsettled().loss(), 70);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use kanjo_types::money::{
 use kanjo_types::policy::{ClassLimits, ClawbackPolicy, Fee, ReversalRule};
 use kanjo_types::record::{RowKey, StateExtra};
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::{CreateToken, InterbankTransfer, PayInterest, Refund, RefusalError};
+use kanjo_types::transaction::{CreateToken, PayInterest, Refund, RefusalError};
 use kanjo_types::zone::binding::{
     BindingRecord, MirrorBalance, mirror_user, mirror_wallet, zone_wallet,
 };
@@ -174,30 +174,8 @@ pub fn import(
     }
 }
 
-pub fn interbank_transfer(
-    token: TokenId,
-    from: WalletId,
-    payee_token: TokenId,
-    to: WalletId,
-    amount: u128,
-) -> Operation {
-    let (amount, reference) = (Amount(amount), String::new());
-    Operation::InterbankTransfer(InterbankTransfer {
-        token,
-        from,
-        payee_token,
-        to,
-        amount,
-        reference,
-    })
-}
-
-/// Returns an order whose payee is paid in `token`.
-pub fn paid_in(token: TokenId, mut order: Operation) -> Operation {
-    let Operation::Zone { operation } = &mut order else { panic!("no order") };
-    let ZoneOperation::Order { payee_token, .. } = &mut **operation else { panic!("no order") };
-    *payee_token = Some(token);
-    order
+pub fn set_bank(wallet: WalletId, token: TokenId) -> Operation {
+    Operation::SetBank { wallet, tokens: vec![token] }
 }
 
 /// Returns the keys that a user has after `rotations` rotations, and their name.
@@ -509,7 +487,6 @@ impl Economy {
             max_fee: Amount(max_fee),
             reference: "invoice".to_owned(),
             goods,
-            payee_token: None,
         })
     }
 

@@ -183,7 +183,6 @@ fn the_home_wallets_approval_and_class_govern_the_payee_and_its_credit_no_order(
             max_fee: Amount::ZERO,
             reference: String::new(),
             goods: Vec::new(),
-            payee_token: None,
         };
         zones.ok(Business, &["ann"], zone(order));
         zones.settle()

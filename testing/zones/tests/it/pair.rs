@@ -77,7 +77,6 @@ impl Pair {
             max_fee: Amount::ZERO,
             reference: String::new(),
             goods: Vec::new(),
-            payee_token: None,
         })
     }
 

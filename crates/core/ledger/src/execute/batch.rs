@@ -247,7 +247,8 @@ impl State {
         time_ms: u64,
     ) -> Option<Footprint> {
         let Payment { states: [from, to], .. } = transaction.prepared().payment()?;
-        if from == to || !self.are_signers_current(transaction) {
+        if from == to || !self.are_signers_current(transaction) || self.names_other_bank(to.0, to.1)
+        {
             return None;
         }
         let (payer, payee) = (self.states().get(&from)?, self.states().get(&to)?);

@@ -1,5 +1,5 @@
-//! Agreements between banks, transfers between their customers, and the settlement of what the
-//! banks owe each other.
+//! Agreements between banks, the banks that wallets name, and the settlement of what the banks owe
+//! each other.
 //!
 //! # Invariants
 //! - An obligation is settled in one way only, because the mode cannot change while one is open.
@@ -7,23 +7,20 @@
 //! - A bank can always disable its terms.
 
 use crate::ops::money::queue::{can_be_reversed, check_nettable};
-use crate::ops::money::transfer::Payment;
 use crate::ops::netting::{find_netting, netting_account};
-use crate::transaction::money::Movement;
 use crate::transaction::money::interbank::Agreement;
-use crate::transaction::money::reason::MoveReason;
 use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_netting::clearing::{Debt, clear};
-use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
-use kanjo_types::journal::PostingKind;
+use kanjo_types::interbank::{
+    InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode, WalletBankRecord,
+};
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
-use kanjo_types::transaction::InterbankTransfer;
-use kanjo_types::{Amount, TokenId};
+use kanjo_types::{Amount, TokenId, WalletId};
 
 /// The number of banks at which a round stops adding more distant ones, and the number of
 /// agreements that it reads of each. One bank could otherwise make all rounds exceed the limit on
@@ -81,18 +78,24 @@ fn fits_netting(tx: &Transaction<'_>, terms: &InterbankTerms) -> Result<bool, Re
     Ok(netting.token == terms.settlement_token && accounts.any(|it| it.member.user == owner))
 }
 
-pub(crate) fn interbank_transfer(
+pub(crate) fn set_bank(
     tx: &mut Transaction<'_>,
-    operation: &InterbankTransfer,
+    wallet: WalletId,
+    tokens: &[TokenId],
 ) -> OperationResult {
-    let &InterbankTransfer { token, from, payee_token, to, amount, ref reference } = operation;
-    let payment = Payment::later(tx, token, from, to, amount)?;
-    tx.token_record(payee_token).ok_or(ResultCode::UnknownToken)?;
-    payment.check_signed(tx)?;
-    let posting = payment.posting(PostingKind::Payment).with_reference(reference);
-    let payee_token = Some(payee_token);
-    tx.move_money(Movement { payee_token, ..Movement::new(MoveReason::Transfer, posting) })
-        .map(drop)
+    let owner = tx.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
+    // A bank that opens a wallet for a new customer has no signature of that customer yet.
+    let sponsor = tx.sponsor_of(&owner).filter(|_| tx.committed().wallet(wallet).is_none());
+    if !tx.signed_by(&owner) && !sponsor.is_some_and(|it| tx.signed_by(&it)) {
+        return Err(ResultCode::NotWalletOwner);
+    }
+    tx.check_not_zone_wallet(wallet)?;
+    for &token in tokens {
+        tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
+        tx.check_not_zone_money(token, &[])?;
+    }
+    tx.put(WalletBankRecord { wallet, links: Links::default(), tokens: tokens.to_vec() });
+    Ok(())
 }
 
 pub(crate) fn confirm_settlement(

@@ -25,9 +25,7 @@ use crate::ops::governance::label::set_label;
 use crate::ops::governance::membership::change_membership;
 use crate::ops::governance::revocation::revoke_authority;
 use crate::ops::governance::suspension::set_suspended;
-use crate::ops::interbank::{
-    confirm_settlement, interbank_transfer, net_interbank, set_interbank_terms,
-};
+use crate::ops::interbank::{confirm_settlement, net_interbank, set_bank, set_interbank_terms};
 use crate::ops::money::booking::pay_interest;
 use crate::ops::money::bundle::{
     agree_bundle, decline_bundle, expire_bundle, propose_bundle, require,
@@ -185,7 +183,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::SetInterbankTerms { token, other, terms } => {
             set_interbank_terms(price(0)?, *token, *other, *terms)
         }
-        Operation::InterbankTransfer(fields) => interbank_transfer(price(OPERATION)?, fields),
+        Operation::SetBank { wallet, tokens } => set_bank(price(0)?, *wallet, tokens),
         Operation::NetInterbank { token, settlement_token } => {
             net_interbank(price(0)?, *token, *settlement_token)
         }

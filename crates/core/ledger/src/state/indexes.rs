@@ -105,6 +105,7 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
         | Record::Accrual(_)
         | Record::Close(_)
         | Record::Interbank(_)
+        | Record::WalletBank(_)
         | Record::BridgeToken(_) => None,
     }
 }

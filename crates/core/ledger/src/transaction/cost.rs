@@ -184,6 +184,7 @@ impl Cost {
             | Record::Classification(_)
             | Record::Accrual(_)
             | Record::Interbank(_)
+            | Record::WalletBank(_)
             | Record::BridgeTransfer(_) => plain,
         }
     }

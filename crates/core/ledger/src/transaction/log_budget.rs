@@ -123,6 +123,7 @@ impl RowClass {
             | Record::Accrual(_)
             | Record::Close(_)
             | Record::Interbank(_)
+            | Record::WalletBank(_)
             | Record::BridgeToken(_) => ordinary(),
         }
     }

@@ -31,7 +31,7 @@ use crate::transaction::Operation;
 impl Posting {
     /// Returns the first posting of a successful operation with this index, if it follows from the
     /// operation alone. Blocks do not store such postings. It lacks the value date that an earlier
-    /// operation may have set.
+    /// operation may have set. A transfer to another bank has its two legs instead.
     #[must_use]
     pub fn implied_by(index: u32, operation: &Operation) -> Option<Self> {
         use Account::{Balance, Issuance};
@@ -55,7 +55,8 @@ impl Posting {
 }
 
 /// Returns all postings of a successful transaction: for each operation, the one that it implies
-/// and then its `stored` ones, which must be in order of operations.
+/// and then its `stored` ones, which must be in order of operations. A transfer to another bank
+/// implies none, because its two legs are stored.
 #[must_use]
 pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
     let (mut all, mut stored) = (Postings::new(), stored.iter().peekable());
@@ -64,7 +65,10 @@ pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
         if let Operation::ValueDate { date } = operation {
             value_date = Some(*date);
         }
-        all.extend(Posting::implied_by(index, operation).map(|it| Posting { value_date, ..it }));
+        if !stored.peek().is_some_and(|it| it.operation == index && it.is_interbank()) {
+            let implied = Posting::implied_by(index, operation);
+            all.extend(implied.map(|it| Posting { value_date, ..it }));
+        }
         while let Some(posting) = stored.next_if(|posting| posting.operation == index) {
             all.push(posting.clone());
         }

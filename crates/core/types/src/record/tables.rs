@@ -21,7 +21,7 @@ use crate::id::{
     ActionId, BundleId, ClaimId, ClientId, NettingId, PaymentRequestId, PendingId, ScheduleId,
     TokenId, UserId,
 };
-use crate::interbank::InterbankRecord;
+use crate::interbank::{InterbankRecord, WalletBankRecord};
 use crate::label::{ExternalIdRecord, LabelRecord, LabelSubject};
 use crate::membership::Membership;
 use crate::money::{AdminAction, FreezeTarget, Role, Scope};
@@ -781,6 +781,20 @@ tables! {
             key_visibility: KeyVisibility::Content,
             concerns: |_, _| false,
             is_also_shown_to: |it, who| who.owns(it.terms.wallet),
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// The banks that wallets have named, by wallet id.
+        WalletBanks = 48, "wallet_banks", WalletBank(WalletBankRecord) {
+            key: [wallet],
+            key_form: KeyForm::Wallet,
+            plural: "banks of wallets", row_text: Some("bank of wallet {0}"),
+            unknown: UnknownRow::Record,
+            subjects: |it| { Wallet: [it.wallet] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Wallet,
+            concerns: |it, who| who.owns(it.wallet),
+            is_also_shown_to: |_, _| false,
             retirement: Retirement::Never, is_finished: |_| false,
         }
     }

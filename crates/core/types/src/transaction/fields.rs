@@ -182,7 +182,7 @@ pub struct RequestPayment {
 pub struct PayRequest {
     /// The request.
     pub request: PaymentRequestId,
-    /// The request's token.
+    /// The token that is paid: the request's, or that of another bank at par.
     pub token: TokenId,
     /// Paying wallet.
     pub from: WalletId,
@@ -191,24 +191,4 @@ pub struct PayRequest {
     /// The request's amount.
     #[serde(rename = "amount_minor")]
     pub amount: Amount,
-}
-
-/// The fields of [`super::Operation::InterbankTransfer`].
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct InterbankTransfer {
-    /// The token of the payer's bank.
-    pub token: TokenId,
-    /// Paying wallet.
-    pub from: WalletId,
-    /// The token of the payee's bank.
-    pub payee_token: TokenId,
-    /// Receiving wallet. It can be the paying one.
-    pub to: WalletId,
-    /// The amount.
-    #[serde(rename = "amount_minor")]
-    pub amount: Amount,
-    /// Payment reference of at most 64 bytes. It is public and permanent.
-    #[serde(default)]
-    pub reference: String,
 }

@@ -12,8 +12,7 @@ pub use crate::field::{
 };
 pub use declaration::{Cost, Disclosure, NewItem};
 pub use fields::{
-    CreateToken, InterbankTransfer, PayInterest, PayRequest, Refund, RequestPayment, Reserve,
-    Schedule, Split,
+    CreateToken, PayInterest, PayRequest, Refund, RequestPayment, Reserve, Schedule, Split,
 };
 
 use crate::access::{Access, KeySignature};
@@ -108,7 +107,8 @@ pub enum Operation {
         #[serde(rename = "amount_minor")]
         amount: Amount,
     },
-    /// Transfers money between two wallets. Signed by the owner of the paying wallet.
+    /// Transfers money between two wallets. A payee at another bank gets that bank's token, at par.
+    /// Signed by the owner of the paying wallet.
     Transfer {
         /// The token.
         token: TokenId,
@@ -671,9 +671,16 @@ pub enum Operation {
         /// The terms.
         terms: InterbankTerms,
     },
-    /// Pays a customer of another bank at par: redeems one token, issues the other, and makes the
-    /// payer's bank owe the amount. Signed by the owner of the paying wallet.
-    InterbankTransfer(InterbankTransfer),
+    /// Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that
+    /// of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction
+    /// opens the wallet.
+    SetBank {
+        /// The wallet.
+        wallet: WalletId,
+        /// The bank's token, or one for each currency; at most [`crate::interbank::BANKS_MAX`].
+        /// With none, the wallet's bank is again the one whose token it has held.
+        tokens: Vec<TokenId>,
+    },
     /// Runs a netting round among a bank and all that netting agreements in one token connect to
     /// it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement
     /// wallet.

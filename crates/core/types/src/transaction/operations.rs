@@ -16,8 +16,8 @@ use super::validate::{
     check_selection, check_zone_evidence, within,
 };
 use super::{
-    CreateToken, InterbankTransfer, Operation, PayInterest, PayRequest, Refund, RequestPayment,
-    Reserve, Schedule, Split,
+    CreateToken, Operation, PayInterest, PayRequest, Refund, RequestPayment, Reserve, Schedule,
+    Split,
 };
 use crate::amount::Amount;
 use crate::books::{check_category, check_imported, check_time_zone};
@@ -26,7 +26,7 @@ use crate::field::{
     ValidationResult, check_each, check_payment, check_positive, check_reference, check_token,
 };
 use crate::id::TokenId;
-use crate::interbank::check_other_token;
+use crate::interbank::{check_banks, check_other_token};
 use crate::label::{Label, LabelTarget};
 use crate::money::{AdminAction, check_attribute_name, check_parties, check_policy};
 use crate::netting::{check_message, check_netted, check_netting};
@@ -642,17 +642,12 @@ operations! {
         cost: Cost::Ordinary, has_dry_run: false,
     }
 
-    Self::InterbankTransfer(InterbankTransfer {
-        token, from, payee_token, to, amount, reference
-    }) => {
-        checks: [
-            check_positive(amount), check_reference(reference),
-            check_other_token(*token, *payee_token, "payee_token"),
-        ],
-        names: |who| who.owns(*from) || who.owns(*to), discloses: Disclosure::Nothing,
-        signing_kinds: [Kind::Pay], spends: Some((*token, *amount)), can_be_labelled: true,
+    Self::SetBank { wallet, tokens } => {
+        checks: [check_banks(tokens)],
+        names: |who| who.owns(*wallet), discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Account], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [],
-        cost: Cost::Ordinary, has_dry_run: true,
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 
     Self::NetInterbank { .. } => {

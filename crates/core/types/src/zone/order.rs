@@ -138,10 +138,6 @@ pub enum ZoneOperation {
         /// if the financial zone pays.
         #[serde(default)]
         goods: Vec<Leg>,
-        /// The token of the payee's bank, by its id in the financial zone. By default it is the
-        /// payer's, unless the payee is a user who has bound just one token, and not that one.
-        #[serde(default)]
-        payee_token: Option<TokenId>,
     },
     /// Recalls all that the zone wallet holds, and ends the zone's right to spend from it or pay to
     /// it. Signed by the owner, who can bind it again.
@@ -224,12 +220,18 @@ fn check_order(payer: UserId, payee: Payee, amount: &Amount, reference: &str) ->
     check_reference(reference)
 }
 
+impl Payee {
+    fn is_user(self) -> bool {
+        matches!(self, Self::User(_))
+    }
+}
+
 impl OrderPayload {
     /// Returns whether an honest business zone could have sent this order.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         check_order(self.payer, self.payee, &self.amount, &self.reference).is_ok()
-            && self.payee_token != Some(self.token)
+            && self.payee_token.is_none_or(|it| it != self.token && self.payee.is_user())
             && (!self.is_from_contract || self.max_fee < self.amount)
     }
 

@@ -78,7 +78,8 @@ pub struct OrderPayload {
     /// The user who ordered the payment under the payer's allowance, if the financial zone knows
     /// that user. The order is refused while it is frozen or suspended.
     pub spender: Option<UserId>,
-    /// The token in which the payee is paid, if it is another bank's.
+    /// The token that a payee in the zone has bound, if that is another bank's. An ordinary wallet
+    /// is paid at the bank that the financial zone knows for it.
     pub payee_token: Option<TokenId>,
     /// Whether the payer is a contract. The fee is then part of the amount.
     pub is_from_contract: bool,

@@ -2,14 +2,14 @@
 //! made twice: with that as the payer's token, and as the payee's. A bank's rules must stop its own
 //! customer, and no other.
 
-use super::paths::{ann_to_bob, between_zone_wallets, bind, order_of_bob, signed};
+use super::paths::{Path, ann_to_bob, between_zone_wallets, bind, hold, order_of_bob, signed};
 use super::{AMOUNT, Movement, World};
 use crate::economy::{
-    Business, FEE, FUNDS, Financial, PLAIN, YEN, create_token, interbank_transfer, paid_in,
-    partial_reversal, refund,
+    Business, FEE, FUNDS, Financial, PLAIN, YEN, create_token, partial_reversal, refund, set_bank,
 };
 use kanjo_types::interbank::SettlementMode;
 use kanjo_types::stored::Entry;
+use kanjo_types::transaction::Reserve;
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, Operation, Policy, TokenId};
 use kanjo_zone_sim::fixtures::{GOVERNOR, RELAYER};
@@ -47,7 +47,9 @@ impl Leg {
         };
         // Only the payee's bank can reverse the payment.
         let irreversible: &[_] = if matches!(self, Self::Debit) { &["reversible"] } else { &[] };
-        movement.except(others, "exempt").except(irreversible, "no")
+        // The probe of a bank sets terms for YEN, which must then be the payer's token.
+        let unprobed: &[_] = if matches!(self, Self::Credit) { &["payee's bank"] } else { &[] };
+        movement.except(others, "exempt").except(irreversible, "no").except(unprobed, "–")
     }
 }
 
@@ -62,7 +64,26 @@ fn fund(world: &mut World, name: &str, token: TokenId) {
 fn payment(world: &mut World, payer: &str, token: TokenId, payee: (&str, TokenId)) -> Operation {
     fund(world, payer, token);
     let [from, to] = [payer, payee.0].map(|name| world.zones.fz.wallet(name));
-    interbank_transfer(token, from, payee.1, to, AMOUNT)
+    world.zones.ok(Financial, &[payee.0], set_bank(to, payee.1));
+    crate::economy::transfer(token, from, to, AMOUNT)
+}
+
+/// Makes a movement in [`YEN`] with Bob at another bank.
+pub fn across(world: &mut World, path: Path) -> Movement {
+    let (_, bank) = Leg::Debit.agree(world, PLAIN);
+    world.zones.ok(Financial, &["bob"], set_bank(world.zones.fz.wallet("bob"), bank));
+    Leg::Debit.of(path(world))
+}
+
+/// A hold at another bank for Bob, whose own bank checks him although it gets no money yet.
+pub fn held_for_yen(world: &mut World) -> Movement {
+    let (token, bank) = Leg::Credit.agree(world, PLAIN);
+    world.zones.ok(Financial, &["bob"], set_bank(world.zones.fz.wallet("bob"), bank));
+    fund(world, "ann", token);
+    let Operation::Reserve(in_yen) = hold(world) else { panic!("no hold") };
+    let movement = signed(world, "ann", Operation::Reserve(Reserve { token, ..in_yen }));
+    // The hold has no posting in YEN, which a reversal could name.
+    Leg::Credit.of(movement).except(&["reversible"], "no")
 }
 
 pub fn transfer(world: &mut World, leg: Leg) -> Movement {
@@ -77,7 +98,10 @@ fn paid_to_ann(world: &mut World, leg: Leg) -> Entry {
     let other = create_token(&mut world.zones.fz, "OTHER", policy, &[]);
     let (ann, bob) = leg.agree(world, other);
     let transfer = payment(world, "bob", bob, ("ann", ann));
-    world.zones.ok(Financial, &["bob"], transfer)
+    let paid = world.zones.ok(Financial, &["bob"], transfer);
+    // The probes pay Ann in YEN.
+    world.zones.ok(Financial, &["ann"], set_bank(world.zones.fz.wallet("ann"), YEN));
+    paid
 }
 
 pub fn refunded(world: &mut World, leg: Leg) -> Movement {
@@ -90,20 +114,20 @@ pub fn reversed(world: &mut World, leg: Leg) -> Movement {
     leg.of(signed(world, GOVERNOR, partial_reversal(&world.zones.fz, &paid, 0, 1)))
 }
 
-/// Binds Ann and Bob in both banks' tokens, and returns the token of each.
+/// Binds Ann and Bob, each in the token of its own bank, and returns those tokens.
 fn bind_both(world: &mut World, leg: Leg) -> (TokenId, TokenId) {
     bind(world);
     let zones = &mut world.zones;
     zones.ok(Financial, &[GOVERNOR], zones.allow(PLAIN, true));
     zones.ok(Business, &[GOVERNOR], zones.mirror_token(PLAIN, "PLAIN", 0, 100));
-    for name in ["ann", "bob"] {
-        zones.ok(Financial, &[name], zones.bind(name, PLAIN));
-    }
+    let name = if leg == Leg::Debit { "bob" } else { "ann" };
+    zones.ok(Financial, &[name], zones.bind(name, PLAIN));
+    zones.ok(Financial, &[name], zones.unbind(name, YEN));
     leg.agree(world, PLAIN)
 }
 
 pub fn order(world: &mut World, leg: Leg) -> Movement {
-    let (ann, bob) = bind_both(world, leg);
+    let (ann, _) = bind_both(world, leg);
     fund(world, "ann", ann);
     let zones = &mut world.zones;
     zones.ok(Financial, &["ann"], zones.charge("ann", ann, AMOUNT));
@@ -111,15 +135,15 @@ pub fn order(world: &mut World, leg: Leg) -> Movement {
     let max_fee = if ann == YEN { FEE } else { 0 };
     let payee = Payee::User(zones.fz.user("bob"));
     let order = zones.order(("ann", payee), ann, (AMOUNT, max_fee), Vec::new());
-    zones.ok(Business, &["ann"], paid_in(bob, order));
+    zones.ok(Business, &["ann"], order);
     let settlement = ann_to_bob(world, |zones| zones.settle().code().to_owned());
     leg.of(between_zone_wallets(world, settlement))
 }
 
 fn ordered_to_ann(world: &mut World, leg: Leg) -> Entry {
-    let (ann, bob) = bind_both(world, leg);
+    let (_, bob) = bind_both(world, leg);
     fund(world, "bob", bob);
-    order_of_bob(world, bob, ann, Payee::User(world.zones.fz.user("ann")))
+    order_of_bob(world, bob, Payee::User(world.zones.fz.user("ann")))
 }
 
 pub fn refunded_order(world: &mut World, leg: Leg) -> Movement {

@@ -256,7 +256,7 @@ fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Resul
         }
         // Only an empty wallet can be closed, so there may be nothing to move.
         "exempt" | "at hold" if probe.codes == ["wallet_closed"] => outcome != "wallet_closed",
-        "exempt" | "at hold" => outcome == "ok",
+        "exempt" | "at hold" | "as paid" => outcome == "ok",
         _ => panic!("the page does not define the entry {cell}"),
     };
     Some(if is_right { Ok(()) } else { Err(format!("{outcome} with {} postings", postings.len())) })
@@ -264,7 +264,7 @@ fn try_cell(path: Path, probe: &Probe, column: &str, cell: &str) -> Option<Resul
 
 /// Checks one column of the table of rules against every path.
 fn check_column(column: &str) {
-    let table = Table::with("payer suspended");
+    let table = Table::with("payee's bank");
     let index = table.columns.iter().position(|it| *it == column).unwrap();
     let mut faults = Vec::new();
     let mut above = "";
@@ -291,7 +291,7 @@ fn check_column(column: &str) {
             name.ends_with("tolerance") && ["payer closed", "open claims"].contains(&column);
         // A settlement token has no reversals, and so no claims.
         let cannot_arise = cannot_arise || (name.ends_with("two banks") && column == "open claims");
-        if tried == 0 && !cannot_arise && !matches!(cell, "exempt" | "at hold") {
+        if tried == 0 && !cannot_arise && !matches!(cell, "exempt" | "at hold" | "as paid") {
             faults.push(format!("{name}: no probe tests the entry {cell}"));
         }
     }
@@ -307,12 +307,13 @@ macro_rules! columns {
 
         #[test]
         fn every_column_has_a_test() {
-            assert_eq!(Table::with("payer suspended").columns, [$($column),+]);
+            assert_eq!(Table::with("payee's bank").columns, [$($column),+]);
         }
     };
 }
 
 columns! {
+    payee_bank: "payee's bank",
     payer_suspended: "payer suspended",
     payer_closed: "payer closed",
     payee_closed: "payee closed",
@@ -330,7 +331,7 @@ columns! {
 #[test]
 fn only_the_acts_of_a_role_wait_for_its_second_approval() {
     let table = Table::with("role");
-    assert_eq!(table.names(), Table::with("payer suspended").names());
+    assert_eq!(table.names(), Table::with("payee's bank").names());
     for (name, cells) in &table.rows {
         // The first path of a row is the movement that the row is named after.
         let path = paths::of(name)[0];

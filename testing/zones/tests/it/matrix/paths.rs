@@ -5,8 +5,7 @@ use super::{AMOUNT, Movement, Outcome, Party, SHOP, World, banks, bridge, nettin
 use crate::contracts::orderFromCall;
 use crate::economy::{
     Business, Economy, FEE, FUNDS, Financial, MAKER, Side, TICKET, YEN, action, import, interest,
-    leg, mirror_of, open_books, paid_in, partial_reversal, proposal, refund, reversal, rows,
-    transfer,
+    leg, mirror_of, open_books, partial_reversal, proposal, refund, reversal, rows, transfer,
 };
 use alloy_primitives::U256;
 use alloy_sol_types::SolCall;
@@ -31,15 +30,25 @@ pub type Path = fn(&mut World) -> Movement;
 const HOUR_MS: u64 = 3_600_000;
 const MONEY: Amount = Amount(AMOUNT);
 
+/// Returns these paths, and then each of them with a payee at another bank.
+macro_rules! also_across {
+    ($($path:expr),+) => {
+        vec![$((|it| ($path as Path)(it)) as Path,)+ $(|it| banks::across(it, $path),)+]
+    };
+}
+
 /// Returns the paths of a row.
 pub fn of(movement: &str) -> Vec<Path> {
     match movement {
-        "Transfer" => {
-            [vec![payment as Path, split, paid_request], banks::legs!(banks::transfer)].concat()
-        }
-        "Payment of a bundle" => vec![bundle],
-        "Scheduled payment" => vec![scheduled, queued],
-        "Payment by a contract" => vec![facade_payment, allowance],
+        "Transfer" => [
+            also_across!(payment, split),
+            vec![paid_request, |it| banks::across(it, |it| request_in(it, crate::economy::PLAIN))],
+            banks::legs!(banks::transfer),
+        ]
+        .concat(),
+        "Payment of a bundle" => also_across!(bundle),
+        "Scheduled payment" => [also_across!(scheduled), vec![queued]].concat(),
+        "Payment by a contract" => also_across!(facade_payment, allowance),
         "Refund" => [vec![refunded as Path], banks::legs!(banks::refunded)].concat(),
         "Refund of an order" => {
             [vec![refunded_order as Path, refunded_outside], banks::legs!(banks::refunded_order)]
@@ -47,11 +56,16 @@ pub fn of(movement: &str) -> Vec<Path> {
         }
         "Booking" => vec![booking, paid_interest, charged_interest],
         "Interest on a debt" => vec![interest_on_debt],
-        "Hold" => vec![|world| signed(world, "ann", hold(world)), increase],
-        "Increase of a hold within its tolerance" => {
-            vec![|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"])]
+        "Hold" => {
+            let placed = also_across!(|world| signed(world, "ann", hold(world)), increase);
+            [placed, vec![banks::held_for_yen]].concat()
         }
-        "Capture of a hold" => vec![|world| capture(world, None), |world| capture(world, Some(1))],
+        "Increase of a hold within its tolerance" => {
+            also_across!(|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"]))
+        }
+        "Capture of a hold" => {
+            also_across!(|world| capture(world, None), |world| capture(world, Some(1)))
+        }
         "Release of a hold" => vec![release, decrease, expiry],
         "Issuance" => vec![issuance],
         "Redemption" => vec![redemption],
@@ -76,9 +90,11 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Redemption of a guest token that has left" => vec![bridge::guest_redemption],
         "Charge of a zone wallet" => vec![charge],
         "Recall from a zone wallet" => vec![recall],
-        "Settlement of an order in the financial zone" => {
-            [vec![settlement as Path, spender_settlement], banks::legs!(banks::order)].concat()
-        }
+        "Settlement of an order in the financial zone" => [
+            vec![settlement as Path, spender_settlement, settlement_outside],
+            banks::legs!(banks::order),
+        ]
+        .concat(),
         "Hold of an order's goods in a business zone" => vec![goods_hold],
         "Delivery of an order's goods" => vec![goods_delivery],
         "Hold of an order's mirror money" => vec![mirror_hold, spender_mirror_hold],
@@ -129,13 +145,20 @@ fn split(world: &mut World) -> Movement {
 }
 
 fn paid_request(world: &mut World) -> Movement {
-    let ((from, to), token, amount) = (wallets(world), YEN, MONEY);
+    request_in(world, YEN)
+}
+
+/// Lets Bob ask for `token`, and Ann pay that in [`YEN`].
+fn request_in(world: &mut World, token: TokenId) -> Movement {
+    let ((from, to), amount) = (wallets(world), MONEY);
     let (expires_ms, reference) = (world.zones.fz.time_ms + HOUR_MS, String::new());
     let request =
         Operation::RequestPayment(RequestPayment { token, to, amount, expires_ms, reference });
     let created = world.zones.ok(Financial, &["bob"], request).record.id;
     let request = PaymentRequestId::derive(created, 0, 0);
-    signed(world, "ann", Operation::PayRequest(PayRequest { request, token, from, to, amount }))
+    let payment = Operation::PayRequest(PayRequest { request, token: YEN, from, to, amount });
+    // Bob has signed for the token.
+    signed(world, "ann", payment).except(&["payee's bank"], "exempt")
 }
 
 fn bundle(world: &mut World) -> Movement {
@@ -365,7 +388,7 @@ fn approved_redemption(world: &mut World) -> Movement {
     Movement { payee: None, ..signed(world, RELAYER, approval) }
 }
 
-fn hold(world: &World) -> Operation {
+pub fn hold(world: &World) -> Operation {
     let (from, to) = wallets(world);
     Operation::Reserve(Reserve {
         token: YEN,
@@ -506,18 +529,25 @@ fn spender_settlement(world: &mut World) -> Movement {
     settlement_of(world, spender_mirror_hold)
 }
 
+/// An order to Bob's ordinary wallet.
+fn settlement_outside(world: &mut World) -> Movement {
+    bind(world);
+    let zones = &mut world.zones;
+    zones.ok(Financial, &["ann"], zones.charge("ann", YEN, AMOUNT));
+    zones.sync();
+    let payee = Payee::Wallet(zones.fz.wallet("bob"));
+    zones.ok(Business, &["ann"], zones.order(("ann", payee), YEN, (AMOUNT, FEE), Vec::new()));
+    let movement = ann_to_bob(world, |zones| zones.settle().code().to_owned());
+    Movement { payee: movement.payee, ..between_zone_wallets(world, movement) }
+}
+
 /// Lets Bob charge `token`, and pay an order from it. Returns the settlement.
-pub fn order_of_bob(
-    world: &mut World,
-    token: TokenId,
-    payee_token: TokenId,
-    payee: Payee,
-) -> Entry {
+pub fn order_of_bob(world: &mut World, token: TokenId, payee: Payee) -> Entry {
     let zones = &mut world.zones;
     zones.ok(Financial, &["bob"], zones.charge("bob", token, AMOUNT));
     zones.sync();
     let order = zones.order(("bob", payee), token, (AMOUNT, 0), Vec::new());
-    zones.ok(Business, &["bob"], paid_in(payee_token, order));
+    zones.ok(Business, &["bob"], order);
     zones.fz.relay_from(&zones.bz)
 }
 
@@ -529,13 +559,13 @@ pub fn between_zone_wallets(world: &World, movement: Movement) -> Movement {
 
 fn refunded_order(world: &mut World) -> Movement {
     bind(world);
-    let paid = order_of_bob(world, YEN, YEN, Payee::User(world.zones.fz.user("ann")));
+    let paid = order_of_bob(world, YEN, Payee::User(world.zones.fz.user("ann")));
     between_zone_wallets(world, signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1)))
 }
 
 fn refunded_outside(world: &mut World) -> Movement {
     bind(world);
-    let paid = order_of_bob(world, YEN, YEN, Payee::Wallet(wallets(world).0));
+    let paid = order_of_bob(world, YEN, Payee::Wallet(wallets(world).0));
     let movement = signed(world, "ann", refund(&world.zones.fz, &paid, 0, 1));
     Movement { payee: in_zone(world, "bob"), ..movement }
 }

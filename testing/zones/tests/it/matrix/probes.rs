@@ -2,8 +2,10 @@
 
 use super::{AMOUNT, Movement, Party, World, submit};
 use crate::economy::{
-    FEE, Financial, HOLDERS, action, freeze, reason, reversal, state, terms, transfer,
+    FEE, Financial, HOLDERS, action, create_token, freeze, reason, reversal, set_bank, state,
+    terms, transfer,
 };
+use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::{ClassLimits, Fee};
 use kanjo_types::stored::Entry;
@@ -72,6 +74,20 @@ fn drain(world: &mut World, movement: &Movement, from: WalletId) -> u128 {
         );
     }
     amount.0
+}
+
+/// Moves the payee to a bank that has not answered the terms of the movement's token.
+fn bank_without_agreement() -> Probe {
+    probe("bank", &["no_interbank_agreement"], PAYEE, |world, it, party| {
+        let [other, settlement_token] = ["FOREIGN", "CENTRAL"]
+            .map(|symbol| create_token(&mut world.zones[it.side], symbol, Policy::default(), &[]));
+        let (wallet, mode) = (world.zones[it.side].wallet(GOVERNOR), SettlementMode::Immediate);
+        let terms =
+            InterbankTerms { enabled: true, limit: Amount(AMOUNT), settlement_token, wallet, mode };
+        order(world, it, Operation::SetInterbankTerms { token: it.token, other, terms })
+            && submit(&mut world.zones, it.side, &[party.name], set_bank(party.wallet, other))
+                == "ok"
+    })
 }
 
 fn closure(select: Select) -> Probe {
@@ -182,6 +198,7 @@ pub fn of(column: &str) -> Vec<Probe> {
         probes
     };
     match column {
+        "payee's bank" => vec![bank_without_agreement()],
         "payer suspended" => vec![suspension(PAYER)],
         "payer closed" => vec![closure(PAYER)],
         "payee closed" => vec![closure(PAYEE)],

@@ -3,8 +3,8 @@
 use super::checker::{Checked, bindings, ensure};
 use super::world::World;
 use crate::economy::{
-    Business, Economy, FEE, FUNDS, Financial, HOLDERS, PLAIN, YEN, create_token,
-    interbank_transfer, paid_in, partial_reversal, refund, state,
+    Business, Economy, FEE, FUNDS, Financial, HOLDERS, PLAIN, YEN, create_token, partial_reversal,
+    refund, set_bank, state, transfer,
 };
 use kanjo_types::interbank::SettlementMode;
 use kanjo_types::journal::PostingKind;
@@ -21,7 +21,7 @@ pub const RESERVE: TokenId = TokenId(3);
 const RESERVES: u128 = 400;
 const LIMIT: u128 = 500;
 
-pub fn other_bank(token: TokenId) -> TokenId {
+fn other_bank(token: TokenId) -> TokenId {
     if token == YEN { PLAIN } else { YEN }
 }
 
@@ -74,20 +74,25 @@ impl World {
     /// Places an order across the banks that few rules stop.
     pub fn order_across_banks(&mut self) {
         let (token, first) = (self.token(), self.rng.usize(..3));
-        let (payer, payee) = (HOLDERS[first], self.zones.fz.user(HOLDERS[(first + 1) % 3]));
-        let amounts = (self.rng.u128(1..200), FEE);
-        let order = self.zones.order((payer, Payee::User(payee)), token, amounts, Vec::new());
-        self.attempt(Business, &[payer], paid_in(other_bank(token), order));
+        let (payer, name) = (HOLDERS[first], HOLDERS[(first + 1) % 3]);
+        let wallet = self.zones.fz.wallet(name);
+        self.attempt(Financial, &[name], set_bank(wallet, other_bank(token)));
+        // A user is paid at the other bank once it has unbound the payer's token.
+        let payees = [Payee::Wallet(wallet), Payee::User(self.zones.fz.user(name))];
+        let (payee, amounts) = (payees[self.rng.usize(..2)], (self.rng.u128(1..200), FEE));
+        let order = self.zones.order((payer, payee), token, amounts, Vec::new());
+        self.attempt(Business, &[payer], order);
     }
 
     pub fn act_between_banks(&mut self) {
         let (name, token) = (self.holder(), self.token());
         match self.rng.u8(..12) {
             0 | 1 => {
-                let [from, to] = [name, self.holder()].map(|it| self.zones.fz.wallet(it));
-                let amount = self.rng.u128(1..300);
-                let transfer = interbank_transfer(token, from, other_bank(token), to, amount);
-                self.attempt(Financial, &[name], transfer);
+                let payee = self.holder();
+                let [from, to] = [name, payee].map(|it| self.zones.fz.wallet(it));
+                self.attempt(Financial, &[payee], set_bank(to, other_bank(token)));
+                let payment = transfer(token, from, to, self.rng.u128(1..300));
+                self.attempt(Financial, &[name], payment);
             }
             2 | 3 => {
                 let (token, name) = BANKS[self.rng.usize(..2)];

@@ -1,11 +1,10 @@
 //! What holders, sellers and the two banks do at random. Much of it fails, as it should.
 
-use super::banks::other_bank;
 use super::checker::{Checked, ensure};
 use super::world::World;
 use crate::economy::{
     Business, FEE, Financial, GOODS, HOLDERS, MAKER, PLAIN, Side, TICKET, YEN, action, freeze,
-    interest, leg, mirror_of, paid_in, reason, reversal, rows, terms, transfer, unfreeze,
+    interest, leg, mirror_of, reason, reversal, rows, terms, transfer, unfreeze,
 };
 use kanjo_types::journal::Side::Credit;
 use kanjo_types::membership::MembershipChange;
@@ -81,7 +80,6 @@ impl World {
         let max_fee = [0, FEE, FEE, FEE, FEE + 5, FEE + 5][self.rng.usize(..6)];
         let order =
             self.zones.order((payer, payee), token, (self.rng.u128(1..250), max_fee), goods);
-        let order = if self.rng.u8(..3) == 0 { paid_in(other_bank(token), order) } else { order };
         if self.attempt(Business, &signers, order) && self.rng.u8(..12) == 0 {
             self.attempt(Financial, &[payer], self.zones.recall(payer, token, None));
         }

@@ -180,17 +180,8 @@ impl Host for LedgerHost<'_, '_> {
             spender_contract: (spender != from && !spender.is_reserved())
                 .then(|| of_contract(spender)),
         };
-        let (goods, payee_token) = (Vec::new(), None);
-        let order = ZoneOperation::Order {
-            token,
-            payer,
-            payee,
-            amount,
-            max_fee,
-            reference,
-            goods,
-            payee_token,
-        };
+        let goods = Vec::new();
+        let order = ZoneOperation::Order { token, payer, payee, amount, max_fee, reference, goods };
         let id = OrderId::derive(tx.id(), tx.operation(), self.orders);
         self.orders += 1;
         accept_order(self.tx, id, &order, Some(request))?;

@@ -6,6 +6,9 @@
 //! are ordered by due date, then by id. If a payer cannot cover all of its payments, its newest one
 //! of the lowest priority is dropped.
 //!
+//! A payment to another bank funds nothing in this token, and can fail at that bank. Such payments
+//! are therefore made afterwards, one by one, from what the netting leaves.
+//!
 //! # Invariants
 //! - Each wallet pays or receives the net of the settled payments, so money is conserved.
 //! - No wallet pays more than it could spend in a single payment, or more than remains of its
@@ -14,6 +17,7 @@
 
 use crate::ops::money::schedule::{is_revoked, scheduled_payment};
 use crate::transaction::cost::WEIGHT_MAX;
+use crate::transaction::money::Movement;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_netting::gridlock::{AMOUNT_MAX, Limits, QueuedPayment, resolve};
 use kanjo_types::invariant::{guaranteed, narrow};
@@ -89,6 +93,28 @@ pub(crate) fn net_payments(
     let mut waiting = waiting_payments(tx, token, schedules)?;
     tx.depend_on_funds_of(waiting.iter().map(|one| one.payer));
     waiting.sort_unstable_by_key(|one| (one.first_ms, one.id));
+    let (to_other_banks, local): (Vec<_>, Vec<_>) = waiting.into_iter().partition(|it| {
+        tx.route(&scheduled_payment(it, PostingKind::Netting)).is_ok_and(|it| it.is_some())
+    });
+    let mut has_settled = settle(tx, token, local, |tx, payments| tx.move_netted(payments))?;
+    for record in to_other_banks {
+        let pay = |tx: &mut Transaction<'_>, payments: Vec<Movement>| {
+            payments.into_iter().try_for_each(|it| tx.move_money(it).map(drop))
+        };
+        has_settled |= tx.atomically(|tx| settle(tx, token, vec![record], pay)) == Ok(true);
+        tx.check_limits()?;
+    }
+    if has_settled { Ok(()) } else { Err(ResultCode::NothingSettles) }
+}
+
+/// Makes those of the `waiting` payments with `pay` that the funds and netting limits allow, and
+/// returns whether there were any.
+fn settle(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    waiting: Vec<ScheduleRecord>,
+    pay: impl FnOnce(&mut Transaction<'_>, Vec<Movement>) -> OperationResult,
+) -> Result<bool, ResultCode> {
     let queued = |one: &ScheduleRecord| {
         let (payer, payee, amount) = (one.from, one.to, one.amount.0);
         let OnInsufficientFunds::Wait { priority } = one.on_insufficient_funds else {
@@ -101,12 +127,12 @@ pub(crate) fn net_payments(
     let resolved = resolve(&queue, &netting_limits(tx, token, &queue));
     assert_eq!(resolved.settles.len(), queue.len(), "every queued payment is decided");
     if !resolved.settles.contains(&true) {
-        return Err(ResultCode::NothingSettles);
+        return Ok(false);
     }
     let settled = || resolved.settles.iter().copied();
     let paid = || queue.iter().zip(settled()).filter_map(|(one, settles)| settles.then_some(one));
     let records = waiting.iter().zip(settled()).filter(|(_, settles)| *settles);
-    tx.move_netted(records.map(|(it, _)| scheduled_payment(it, PostingKind::Netting)).collect())?;
+    pay(tx, records.map(|(it, _)| scheduled_payment(it, PostingKind::Netting)).collect())?;
     update_netting_limits(tx, token, &flows(paid()));
     for (mut record, _) in waiting.into_iter().zip(settled()).filter(|(_, settles)| *settles) {
         let (due_ms, at_ms) = (record.first_ms, tx.time_ms());
@@ -117,7 +143,7 @@ pub(crate) fn net_payments(
         tx.put(record);
         tx.work().check()?;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Returns those of `schedules` that are waiting and are blocked only by a lack of funds.

@@ -1,4 +1,5 @@
 //! Payment requests: a payee asks for one amount until a deadline, and anyone can pay it once.
+//! The payee gets the token that it asked for, also from a payer at another bank.
 //!
 //! # Invariant
 //! A request leaves the status `open` once, and only with it can money move for the request. An
@@ -44,16 +45,18 @@ pub(crate) fn request_payment(
 pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &PayRequest) -> OperationResult {
     let &PayRequest { request, token, from, to, amount } = operation;
     let record = find(tx, request)?;
-    let payment = Payment::now(tx, token, from, to, amount)?;
+    let payment = Payment::later(tx, token, from, to, amount)?;
     payment.check_signed(tx)?;
-    if (record.token, record.to, record.amount) != (token, to, amount) {
+    let is_at_par = token == record.token || tx.has_terms(token, record.token);
+    if !is_at_par || (record.to, record.amount) != (to, amount) {
         return Err(ResultCode::PaymentRequestMismatch);
     }
     check_open(tx, &record)?;
     // The payment's posting is the next one, because its fee comes after it.
     let number = narrow(tx.postings().len(), "the work budget bounds the postings");
     let posting = payment.posting(PostingKind::Payment).with_reference(&record.reference);
-    tx.move_money(Movement::new(MoveReason::Transfer, posting.with_item(Item::Request(request))))?;
+    let movement = Movement::new(MoveReason::Transfer, posting.with_item(Item::Request(request)));
+    tx.move_money(Movement { payee_token: Some(record.token), ..movement })?;
     let (status, from) = (PaymentRequestStatus::Paid, Some(from));
     let payment = Some(PaymentId { transaction: tx.id(), posting: number });
     tx.put(PaymentRequestRecord { status, from, payment, ..record });

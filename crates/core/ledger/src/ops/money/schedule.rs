@@ -63,6 +63,8 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Schedule) ->
     } else {
         tx.check_open(*token, &[*to])?;
     }
+    // The payer learns now that no payment could reach the payee's bank.
+    tx.route(&Movement::new(MoveReason::Schedule, payment.posting(PostingKind::Schedule)))?;
     let ahead = first_ms.checked_sub(tx.time_ms());
     if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
         return Err(ResultCode::InvalidTime);

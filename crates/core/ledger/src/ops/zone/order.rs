@@ -124,16 +124,8 @@ fn prepare_order(
     operation: &ZoneOperation,
     request: Option<FacadeRequest>,
 ) -> Result<(OrderPayload, OrderReservation), ResultCode> {
-    let &ZoneOperation::Order {
-        token,
-        payer,
-        payee,
-        amount,
-        max_fee,
-        ref reference,
-        payee_token,
-        ..
-    } = operation
+    let &ZoneOperation::Order { token, payer, payee, amount, max_fee, ref reference, .. } =
+        operation
     else {
         return Err(ResultCode::NotPermitted);
     };
@@ -160,9 +152,9 @@ fn prepare_order(
         }
         Payee::User(payee) => {
             let to = mirror_of(payee).ok_or(ResultCode::PayeeNotBound)?;
-            (Some(to.user), Some(token_of_payee(to, origin, payee_token)?))
+            (Some(to.user), Some(token_of_payee(to, origin)?))
         }
-        Payee::Wallet(_) => (None, payee_token),
+        Payee::Wallet(_) => (None, None),
     };
     let signer = tx.committed().user(user).filter(|_| request.is_some() || tx.signed_by(&user));
     let keys = payer_contract.map(Address::access).or_else(|| signer.map(|it| it.access.clone()));
@@ -217,18 +209,14 @@ fn check_not_short(contract: &MirrorRecord, token: TokenId) -> OperationResult {
     if is_short { Err(ResultCode::ClaimOpen) } else { Ok(()) }
 }
 
-/// Returns the token in which a user is paid: the one that the order names, or else the payer's, or
-/// else the only one that the user has bound. All are ids of the financial zone.
-fn token_of_payee(
-    payee: &MirrorRecord,
-    payer_token: TokenId,
-    named: Option<TokenId>,
-) -> Result<TokenId, ResultCode> {
+/// Returns the token in which a user is paid: the payer's, or else the only one that the user has
+/// bound. Both are ids of the financial zone.
+fn token_of_payee(payee: &MirrorRecord, payer_token: TokenId) -> Result<TokenId, ResultCode> {
     let bound: Vec<_> =
         payee.balances.iter().filter(|it| it.is_bound).map(|it| it.origin).collect();
-    match (named.unwrap_or(payer_token), bound.as_slice()) {
-        (token, bound) if bound.contains(&token) => Ok(token),
-        (_, &[only]) if named.is_none() => Ok(only),
+    match bound.as_slice() {
+        bound if bound.contains(&payer_token) => Ok(payer_token),
+        &[only] => Ok(only),
         _ => Err(ResultCode::PayeeNotBound),
     }
 }

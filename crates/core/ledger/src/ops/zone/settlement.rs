@@ -83,7 +83,7 @@ fn movement_of(
     let posting = payment.posting(PostingKind::Order).with_reference(&order.reference);
     let home_of = |user| Some(find_binding(tx, client, user, token)?.home);
     let movement = Movement {
-        payee_token,
+        payee_token: payee.as_ref().map(|binding| binding.token),
         delegate: order.spender.map(|user| Delegate { user, wallet: home_of(user) }),
         homes: Some((from.home, to_home)),
         fee_max: Some(order.max_fee),

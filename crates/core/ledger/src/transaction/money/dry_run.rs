@@ -67,7 +67,10 @@ impl Transaction<'_> {
             // A fee that overflows fails the movement later, in the order of the rules.
             let fee = self.fee_of(movement, movement.reason.rules().fee, tariff);
             let fee = fee.unwrap_or_default().amount;
-            let to = movement.beneficiary.map_or(to, Account::Balance);
+            let to = movement.beneficiary.map_or(to, |wallet| match movement.payee_token {
+                Some(token) => Account::Interbank { token, wallet },
+                None => Account::Balance(wallet),
+            });
             let (operation, value_date) = (self.operation, self.value_date);
             let posting = Posting { operation, to, value_date, ..movement.posting.clone() };
             notes.borrow_mut().movements.push(PlannedMovement { posting, fee });

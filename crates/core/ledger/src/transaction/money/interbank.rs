@@ -16,6 +16,7 @@ use crate::state::State;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{FeeCharge, Movement};
 use crate::transaction::{OperationResult, Transaction};
+use crate::work::OPERATION;
 use kanjo_types::interbank::{InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
@@ -136,37 +137,72 @@ impl Transaction<'_> {
         self.put(other);
     }
 
-    /// Pays the payee of `movement` in `payee_token`. Returns the fee of the payer's bank.
+    /// Returns the agreement under which a movement crosses, and its debit and credit leg.
+    fn legs(
+        &self,
+        movement: &Movement,
+        payee_token: TokenId,
+    ) -> Result<(Agreement, [Movement; 2]), ResultCode> {
+        let token = movement.posting.token;
+        let agreement = self.usable_agreement(token, payee_token, movement.reason);
+        let agreement = agreement.ok_or(ResultCode::NoInterbankAgreement)?;
+        let [payer, payee] =
+            movement.parties().map(|it| guaranteed(it, "banks pay between wallets"));
+        let mut debit = Movement { payee_token: None, ..movement.clone() };
+        let mut credit =
+            Movement { beneficiary: None, held_fee: FeeCharge::default(), ..debit.clone() };
+        credit.posting.token = payee_token;
+        credit.posting.from = Account::Interbank { token, wallet: payer };
+        credit.posting.to = Account::Balance(payee);
+        match movement.beneficiary {
+            Some(_) => debit.payee_token = Some(payee_token),
+            None => debit.posting.to = Account::Interbank { token: payee_token, wallet: payee },
+        }
+        Ok((agreement, [debit, credit]))
+    }
+
+    /// Checks the rules of both banks that do not depend on the amount. Returns a concealed cause.
+    #[cold]
+    pub(super) fn check_between_banks(
+        &self,
+        movement: &Movement,
+        payee_token: TokenId,
+    ) -> Result<Option<ResultCode>, ResultCode> {
+        let (_, [debit, credit]) = self.legs(movement, payee_token)?;
+        Ok(self.check_in_token(&debit)?.or(self.check_in_token(&credit)?))
+    }
+
+    /// Pays the payee of `movement` in `payee_token`. Returns the fee of the payer's bank. A hold
+    /// stays in the payer's token, and uses none of the banks' limit until its capture.
     #[cold]
     pub(super) fn move_between_banks(
         &mut self,
         movement: Movement,
         payee_token: TokenId,
     ) -> Result<FeeCharge, ResultCode> {
-        let Posting { token, from, to, amount, .. } = movement.posting;
-        let agreement = self.usable_agreement(token, payee_token, movement.reason);
-        let agreement = agreement.ok_or(ResultCode::NoInterbankAgreement)?;
-        let remote = |token, account: Account| Account::Interbank {
-            token,
-            wallet: guaranteed(account.wallet(), "banks pay between wallets"),
-        };
-        let leg = |posting| Movement { posting, payee_token: None, ..movement.clone() };
-        let debit = leg(Posting { to: remote(payee_token, to), ..movement.posting.clone() });
-        let (from, posting) = (remote(token, from), movement.posting.clone());
-        let credit = leg(Posting { token: payee_token, from, ..posting });
+        self.work().add(OPERATION);
+        let (agreement, [debit, credit]) = self.legs(&movement, payee_token)?;
+        // The books of another bank take no date from this one's accountant.
+        if self.value_date.is_some() {
+            return Err(ResultCode::DatedInterbank);
+        }
+        if movement.beneficiary.is_some() {
+            let fee = self.move_in_token(debit)?;
+            let concealed = self.check_in_token(&credit)?;
+            return self.report_last(&credit, concealed).map(|()| fee);
+        }
         // The credit is posted first, so that a fee cannot come between the legs. The payer's
         // restrictions are still reported first, as in any payment.
-        self.check_movement(&debit)?;
-        let payee_fee = self.move_money(credit)?;
+        self.check_in_token(&debit)?.map_or(Ok(()), Err)?;
+        let payee_fee = self.move_in_token(credit)?;
         assert_eq!(payee_fee.amount, Amount::ZERO, "only the payer's bank charges a fee");
         // The supply is the bank's cash. Only money that it has lent can exceed it.
-        let fee = self.move_money(debit).map_err(|code| match code {
+        let fee = self.move_in_token(debit).map_err(|code| match code {
             ResultCode::NothingIssued => ResultCode::InterbankUnfunded,
             code => code,
         })?;
-        if !self.skips_others_rules() {
-            self.record_obligation(agreement, amount, movement.reason)?;
-        }
+        let (amount, reason) = (movement.posting.amount, movement.reason);
+        self.among_others(|tx| tx.record_obligation(agreement, amount, reason))?;
         Ok(fee)
     }
 

@@ -19,6 +19,7 @@ pub(crate) mod interbank;
 pub(super) mod limits;
 pub(crate) mod privacy;
 pub(crate) mod reason;
+mod routing;
 mod value_date;
 
 use crate::transaction::money::reason::{MoveReason, Rule, Rules};
@@ -86,7 +87,8 @@ pub(crate) struct Movement {
     pub expected: Amount,
     /// Boxed, because most movements are whole payments.
     pub part: Option<Box<Part>>,
-    /// The token in which the payee is paid, if it is another bank's.
+    /// The token in which the payee is paid, if the rule has decided that. By default it is that of
+    /// the payee's bank.
     pub payee_token: Option<TokenId>,
     /// Whether the payer may be overdrawn beyond its credit limit, if the policy permits credit.
     /// That creates money, so the rule must have the issuer's approval.
@@ -124,7 +126,10 @@ impl Movement {
     /// Asserts what the rule that built this movement must have made sure of.
     fn assert_well_formed(&self) {
         let Posting { from, to, amount, .. } = self.posting;
-        assert!(self.payee_token.is_none(), "a payment between banks is made as two legs");
+        assert!(
+            self.payee_token.is_none() || self.beneficiary.is_some(),
+            "a payment between banks is made as two legs"
+        );
         assert!(
             !(from.changes_supply() && to.changes_supply()),
             "a movement issues or redeems, but not both"
@@ -150,22 +155,29 @@ impl Movement {
         Some(Actor { wallet, home: self.homes.map_or(wallet, |(home, _)| home) })
     }
 
-    /// Returns the payee, if it is a wallet and `rule` applies.
+    /// Returns the payee, if it is a wallet at this bank and `rule` applies.
     fn payee_under(&self, rule: Rule) -> Option<Actor> {
-        let wallet = self.beneficiary.or(self.posting.to.wallet()).filter(|_| rule.applies())?;
+        let applies = rule.applies() && self.payee_token.is_none_or(|it| it == self.posting.token);
+        let wallet = self.beneficiary.or(self.posting.to.wallet()).filter(|_| applies)?;
         Some(Actor { wallet, home: self.homes.map_or(wallet, |(_, home)| home) })
     }
 }
 
 impl Transaction<'_> {
     /// Moves money under the rules of its reason, adds the postings, and returns the fee. For a
-    /// hold, the fee is held with the amount instead of being paid.
+    /// hold, the fee is held with the amount instead of being paid. A payee at another bank is paid
+    /// in that bank's token.
     ///
     /// The token and the wallets must exist. After an error, the caller must fail or roll back.
     pub(crate) fn move_money(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
-        if let Some(payee_token) = movement.payee_token {
-            return self.move_between_banks(movement, payee_token);
+        match self.route(&movement)? {
+            Some(payee_token) => self.move_between_banks(movement, payee_token),
+            None => self.move_in_token(Movement { payee_token: None, ..movement }),
         }
+    }
+
+    #[inline]
+    fn move_in_token(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
         if let Some(restriction) = self.restriction.filter(|it| it.is_in_call()) {
             return self.move_restricted(restriction, movement);
         }
@@ -270,6 +282,13 @@ impl Transaction<'_> {
     }
 
     fn check_disclosed_rules(&self, movement: &Movement) -> Result<Option<ResultCode>, ResultCode> {
+        match self.route(movement)? {
+            Some(payee_token) => self.check_between_banks(movement, payee_token),
+            None => self.check_in_token(movement),
+        }
+    }
+
+    fn check_in_token(&self, movement: &Movement) -> Result<Option<ResultCode>, ResultCode> {
         let (rules, token) = (self.visible_rules(movement)?, movement.posting.token);
         self.check_suspension(movement, rules)?;
         self.check_disclosed_restrictions(movement, rules, self.policy(token, self.time_ms()))

@@ -13,8 +13,8 @@
 //! - A call that is withheld runs on as if the hidden balance were zero or the payment had
 //!   passed, so that its duration reveals neither.
 
-use crate::transaction::Transaction;
 use crate::transaction::money::{FeeCharge, Movement};
+use crate::transaction::{OperationResult, Transaction};
 use kanjo_evm::Privacy;
 use kanjo_types::{Address, Amount, ResultCode, UserId, WalletId};
 use std::cell::{Cell, RefCell};
@@ -122,6 +122,22 @@ impl Transaction<'_> {
         if self.postings().len() < restriction.private_postings.get() {
             restriction.withhold();
         }
+    }
+
+    /// Applies a rule that depends on no wallet of the payment, such as the limit between two
+    /// banks. A client that may not read its rows learns the result only by making the payment.
+    pub(super) fn among_others(
+        &mut self,
+        rule: impl FnOnce(&mut Self) -> OperationResult,
+    ) -> OperationResult {
+        let restriction = self.restriction.filter(|it| it.is_in_call());
+        if self.skips_others_rules() || restriction.is_some_and(|it| it.is_simulation) {
+            return Ok(());
+        }
+        let result = rule(self);
+        let Some(restriction) = restriction else { return result };
+        restriction.private_postings.set(self.postings().len());
+        result.inspect_err(|_| restriction.withhold()).or(Ok(()))
     }
 
     /// Makes a contract's movement under a restriction.

@@ -27,6 +27,8 @@ pub(super) enum Rule {
     Sum,
     /// Of a frozen payee: the movement is exempt if a freeze also keeps the money from leaving.
     Kept,
+    /// Of the payee's bank: the money goes back to the bank from which the payment came.
+    Back,
 }
 
 impl Rule {
@@ -34,9 +36,14 @@ impl Rule {
     pub(super) fn applies(self) -> bool {
         match self {
             Self::Yes | Self::Both | Self::Kept => true,
-            Self::No | Self::Na | Self::Sign | Self::Held | Self::Open | Self::Deny | Self::Sum => {
-                false
-            }
+            Self::No
+            | Self::Na
+            | Self::Sign
+            | Self::Held
+            | Self::Open
+            | Self::Deny
+            | Self::Sum
+            | Self::Back => false,
         }
     }
 }
@@ -44,6 +51,8 @@ impl Rule {
 /// One row of the table. The rules are checked in the order of these fields.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rules {
+    /// The payee is paid in the token of its own bank.
+    pub payee_bank: Rule,
     /// The payer's owner is not suspended.
     pub suspension: Rule,
     /// The payer is neither closed nor a zone wallet, and the token is no mirror.
@@ -83,7 +92,7 @@ macro_rules! reasons {
             #[cfg(test)]
             pub(super) const ALL: &[(Self, &str)] = &[$((Self::$reason, $description)),+];
 
-            pub(super) fn row(self) -> [Rule; 12] {
+            pub(super) fn row(self) -> [Rule; 13] {
                 match self {
                     $(Self::$reason => [$(Rule::$rule),+],)+
                 }
@@ -93,94 +102,95 @@ macro_rules! reasons {
 }
 
 reasons! {
-    //                      open      freeze
-    //                 susp from to   from to   dele list clms lims fee  term bal
+    //                           open      freeze
+    //                 bank susp from to   from to   dele list clms lims fee  term bal
     /// Transfer, part of a split, or payment of a request
-    Transfer:          Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    Transfer:          Yes  Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Payment of a bundle
-    Bundle:            Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    Bundle:            Yes  Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Scheduled payment, also when it is settled from the queue
-    Schedule:          Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    Schedule:          Yes  Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Payment by a contract, or under an allowance
-    Contract:          Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
+    Contract:          Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Refund
-    Refund:            Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
+    Refund:            Back Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Yes  Yes;
     /// Refund of an order, between zone wallets or to one
-    OrderRefund:       Sign Yes  Yes  Both Both Na   Yes  Both No   No   Yes  Yes;
+    OrderRefund:       Back Sign Yes  Yes  Both Both Na   Yes  Both No   No   Yes  Yes;
     /// Booking, such as a loan, a write-off, a correction or interest
-    Booking:           Yes  Yes  Open Yes  Kept Na   No   Yes  No   No   No   No;
+    Booking:           No   Yes  Yes  Open Yes  Kept Na   No   Yes  No   No   No   No;
     /// Interest on a debt, which needs no signature of the debtor
-    DebtInterest:      No   No   Open No   Kept Na   No   No   No   No   No   No;
+    DebtInterest:      No   No   No   Open No   Kept Na   No   No   No   No   No   No;
     /// Hold, or its increase
-    Hold:              Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
+    Hold:              Yes  Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  No;
     /// Increase of a hold within its tolerance, for a capture above it
-    Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
+    Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Capture of a hold
-    Capture:           Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
+    Capture:           Yes  Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
     /// Release of a hold, or of what an order holds
-    Release:           No   Na   Na   No   No   No   No   No   No   No   Na   Na;
+    Release:           Na   No   Na   Na   No   No   No   No   No   No   No   Na   Na;
     /// Issuance
-    Issue:             Na   Na   Yes  Na   Yes  Na   Yes  Na   Na   Na   Na   Yes;
+    Issue:             No   Na   Na   Yes  Na   Yes  Na   Yes  Na   Na   Na   Na   Yes;
     /// Redemption
-    Redeem:            Sign Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    Redeem:            Na   Sign Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
     /// Redemption that completes an approved proposal
-    ApprovedRedeem:    Yes  Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
+    ApprovedRedeem:    Na   Yes  Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
     /// Imported entry
-    Import:            No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
+    Import:            No   No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
     /// Settlement between two banks
-    Settlement:        Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    Settlement:        No   Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Reversal, its reinstatement, or settlement of its claim
-    Reversal:          No   No   Open No   No   Na   No   No   No   No   No   No;
+    Reversal:          Back No   No   Open No   No   Na   No   No   No   No   No   No;
     /// Seizure
-    Seizure:           No   No   Yes  No   No   Na   Yes  No   No   No   No   No;
+    Seizure:           No   No   No   Yes  No   No   Na   Yes  No   No   No   No   No;
     /// Payment into a netting
-    IntoNetting:       Sign Yes  Na   Yes  No   Na   Na   Yes  Deny Deny Yes  Deny;
+    IntoNetting:       Na   Sign Yes  Na   Yes  No   Na   Na   Yes  Deny Deny Yes  Deny;
     /// Settlement of a netting, in which each member is both payer and payee
-    NettingSettlement: Yes  No   No   Yes  Yes  Na   Yes  Yes  Deny Deny Na   Deny;
+    NettingSettlement: No   Yes  No   No   Yes  Yes  Na   Yes  Yes  Deny Deny Na   Deny;
     /// Payment out of a netting, to the member's own wallet
-    OutOfNetting:      Sign Na   Open No   Yes  Na   Yes  Na   No   No   Na   Yes;
+    OutOfNetting:      No   Sign Na   Open No   Yes  Na   Yes  Na   No   No   Na   Yes;
     /// Closing of an account in a wound-down netting, to the member's own wallet
-    NettingClosure:    No   Na   Open No   No   Na   No   Na   No   No   Na   No;
+    NettingClosure:    No   No   Na   Open No   No   Na   No   Na   No   No   Na   No;
     /// Transfer into a bridge's escrow, or cover of its shortfall
-    BridgeOutbound:    Sign Yes  Na   Yes  Yes  Na   No   Yes  Yes  Yes  Yes  No;
+    BridgeOutbound:    Na   Sign Yes  Na   Yes  Yes  Na   No   Yes  Yes  Yes  Yes  No;
     /// Transfer that arrives over a bridge
-    BridgeInbound:     Na   Na   Yes  Yes  Yes  Na   Yes  Na   No   No   Na   Yes;
+    BridgeInbound:     No   Na   Na   Yes  Yes  Yes  Na   Yes  Na   No   No   Na   Yes;
     /// Return of a refused outbound transfer
-    BridgeRefund:      Na   Na   Open No   No   Na   No   Na   No   No   Na   Yes;
+    BridgeRefund:      No   Na   Na   Open No   No   Na   No   Na   No   No   Na   Yes;
     /// Redemption of a guest token that has left, or its return to the escrow after a fork
-    BridgeOutcome:     Na   Na   Na   No   No   Na   Na   Na   No   No   Na   Na;
+    BridgeOutcome:     Na   Na   Na   Na   No   No   Na   Na   Na   No   No   Na   Na;
     /// Charge of a zone wallet
-    ZoneCharge:        Sign Yes  Na   Yes  Yes  Na   No   Yes  No   No   Yes  Yes;
+    ZoneCharge:        No   Sign Yes  Na   Yes  Yes  Na   No   Yes  No   No   Yes  Yes;
     /// Recall from a zone wallet
-    ZoneRecall:        Sign Na   Open Yes  Yes  Na   No   Yes  No   No   Na   Yes;
+    ZoneRecall:        No   Sign Na   Open Yes  Yes  Na   No   Yes  No   No   Na   Yes;
     /// Settlement of an order in the financial zone
-    OrderSettlement:   Yes  Yes  Yes  Both Both Yes  Yes  Both Yes  Yes  Na   Yes;
+    OrderSettlement:   Yes  Yes  Yes  Yes  Both Both Yes  Yes  Both Yes  Yes  Na   Yes;
     /// Hold of an order's goods in a business zone
-    GoodsHold:         Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    GoodsHold:         No   Sign Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Delivery of an order's goods
-    GoodsDelivery:     Held Held Open Held Held Na   Held Held Held Held Held Held;
+    GoodsDelivery:     No   Held Held Open Held Held Na   Held Held Held Held Held Held;
     /// Hold of an order's mirror money
-    MirrorHold:        Yes  Na   No   Na   Na   Yes  Na   Na   Na   Na   Na   Na;
+    MirrorHold:        Na   Yes  Na   No   Na   Na   Yes  Na   Na   Na   Na   Na   Na;
     /// Mirror money that follows a sync or a settled order
-    MirrorUpdate:      No   Na   Open Na   Na   Na   Na   Na   Na   Na   Na   Na;
+    MirrorUpdate:      Na   No   Na   Open Na   Na   Na   Na   Na   Na   Na   Na   Na;
 }
 
 impl MoveReason {
     pub(super) fn rules(self) -> Rules {
         let row = self.row();
         Rules {
-            suspension: row[0],
-            payer_open: row[1],
-            payee_open: row[2],
-            payer_freeze: row[3],
-            payee_freeze: row[4],
-            delegate: row[5],
-            allow_list: row[6],
-            claims: row[7],
-            payment_limits: row[8],
-            fee: row[9],
-            terms: row[10],
-            balance_limit: row[11],
+            payee_bank: row[0],
+            suspension: row[1],
+            payer_open: row[2],
+            payee_open: row[3],
+            payer_freeze: row[4],
+            payee_freeze: row[5],
+            delegate: row[6],
+            allow_list: row[7],
+            claims: row[8],
+            payment_limits: row[9],
+            fee: row[10],
+            terms: row[11],
+            balance_limit: row[12],
         }
     }
 }
@@ -201,6 +211,7 @@ mod tests {
             Rule::Deny => "refused",
             Rule::Sum => "sum",
             Rule::Kept => "if spendable",
+            Rule::Back => "as paid",
         }
     }
 

@@ -10,7 +10,7 @@ use kanjo_types::journal::Side;
 use kanjo_types::netting::{NettingMember, NettingTimeouts};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::{InterbankTransfer, PayInterest};
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{Date, Hash, NettingId, Operation, Record, Table};
 
 fn text_of(date: Option<Date>) -> String {
@@ -131,15 +131,9 @@ impl ScenarioState {
                 let (token, other) = (self.token(token), self.token(other));
                 Operation::SetInterbankTerms { token, other, terms }
             }
-            ["wires", value, token, "to", to, "in", payee_token] => {
-                Operation::InterbankTransfer(InterbankTransfer {
-                    token: self.token(token),
-                    from,
-                    payee_token: self.token(payee_token),
-                    to: self.wallet(to),
-                    amount: amount(value),
-                    reference: String::new(),
-                })
+            ["banks", "at", ref tokens @ ..] => {
+                let tokens = tokens.iter().filter(|it| **it != "none").map(|it| self.token(it));
+                Operation::SetBank { wallet: from, tokens: tokens.collect() }
             }
             ["nets", "banks", "of", token, "in", settlement] => Operation::NetInterbank {
                 token: self.token(token),

@@ -9,7 +9,7 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::money::Role;
-use kanjo_types::transaction::{InterbankTransfer, PayInterest};
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{Amount, Date, Operation, Record, Table, TokenId, UserId};
 
 const RESERVES: TokenId = TokenId(1);
@@ -80,16 +80,19 @@ impl Run {
                 let confirmation = Operation::ConfirmSettlement { token, other, settled };
                 (confirmation, vec![self.owner(it.terms.wallet)])
             }
+            // The payments of every other kind then cross banks too.
+            Kind::SetBank => {
+                let tokens = Vec::from_iter((from > 0).then_some(token_of(other)));
+                (Operation::SetBank { wallet: self.wallet(to, 0), tokens }, vec![self.user(to)])
+            }
             _ => {
-                let transfer = Operation::InterbankTransfer(InterbankTransfer {
-                    token,
-                    from: self.wallet(from, pick),
-                    payee_token: token_of(other),
-                    to: self.wallet(to, 0),
-                    amount: Amount(amount),
-                    reference: String::new(),
-                });
-                (transfer, vec![self.user(from)])
+                let (payer, to, reference) =
+                    (self.wallet(from, pick), self.wallet(to, 0), String::new());
+                let amount = Amount(amount);
+                (
+                    Operation::Transfer { token, from: payer, to, amount, reference },
+                    vec![self.user(from)],
+                )
             }
         })
     }

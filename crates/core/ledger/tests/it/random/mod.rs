@@ -85,6 +85,7 @@ pub enum Kind {
     ClosePeriod,
     InterbankTerms,
     InterbankPayment,
+    SetBank,
     NetBanks,
     Confirm,
     Book,
@@ -151,6 +152,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
     let banking = prop_oneof![
         2 => Just(Kind::Classify), 4 => Just(Kind::DatedPayment), 2 => Just(Kind::Import),
         2 => Just(Kind::ClosePeriod), 2 => Just(Kind::Interest), 1 => Just(Kind::InterbankTerms),
+        3 => Just(Kind::SetBank),
         8 => Just(Kind::InterbankPayment), 2 => Just(Kind::NetBanks), 1 => Just(Kind::Confirm),
         4 => Just(Kind::Book),
     ];

@@ -26,6 +26,9 @@ pub fn one_of<T: Clone>(items: &[T], pick: u8) -> Option<T> {
 
 type OperationWithSigners = Option<(Operation, Vec<UserId>)>;
 
+const INTERBANK: [Kind; 5] =
+    [Kind::InterbankTerms, Kind::InterbankPayment, Kind::SetBank, Kind::NetBanks, Kind::Confirm];
+
 impl Run {
     /// Returns the operation for a plan and the users that must sign it.
     pub fn operation(&self, plan: &Plan, time_ms: u64) -> OperationWithSigners {
@@ -105,9 +108,7 @@ impl Run {
             Kind::Classify | Kind::Import | Kind::Interest => {
                 self.bookkeeping(plan, token, time_ms)
             }
-            Kind::InterbankTerms | Kind::InterbankPayment | Kind::NetBanks | Kind::Confirm => {
-                return self.interbank(plan);
-            }
+            _ if INTERBANK.contains(&kind) => return self.interbank(plan),
             _ => return self.action_operation(plan, token, time_ms),
         })
     }

@@ -8,7 +8,7 @@ use kanjo_types::books::{
 use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
-use kanjo_types::transaction::{InterbankTransfer, PayInterest};
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{Date, NettingId};
 use proptest::option::of;
 use proptest::sample::select;
@@ -89,18 +89,8 @@ pub fn operation() -> impl Strategy<Value = Operation> {
         ),
         (token(), token(), terms())
             .prop_map(|(token, other, terms)| Operation::SetInterbankTerms { token, other, terms }),
-        (token(), wallet(), token(), wallet(), amount(), text(8)).prop_map(
-            |(token, from, payee_token, to, amount, reference)| {
-                Operation::InterbankTransfer(InterbankTransfer {
-                    token,
-                    from,
-                    payee_token,
-                    to,
-                    amount,
-                    reference,
-                })
-            }
-        ),
+        (wallet(), proptest::collection::vec(token(), 0..3))
+            .prop_map(|(wallet, tokens)| Operation::SetBank { wallet, tokens }),
         (token(), token(), amount()).prop_map(|(token, other, settled)| {
             Operation::ConfirmSettlement { token, other, settled }
         }),

@@ -8,7 +8,7 @@ use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Condition;
-use kanjo_types::transaction::{InterbankTransfer, PayInterest};
+use kanjo_types::transaction::PayInterest;
 
 const TOKEN: TokenId = TokenId(1);
 
@@ -78,15 +78,9 @@ fn banks() -> Vec<Scenario> {
         let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet: ALICE, mode };
         Operation::SetInterbankTerms { token: TOKEN, other: TokenId(other), terms }
     };
-    let wire = |payee_token, amount| {
-        Operation::InterbankTransfer(InterbankTransfer {
-            token: TOKEN,
-            from: ALICE,
-            payee_token: TokenId(payee_token),
-            to: ALICE,
-            amount: Amount(amount),
-            reference: String::new(),
-        })
+    let bank = |tokens: &[u32]| Operation::SetBank {
+        wallet: ALICE,
+        tokens: tokens.iter().copied().map(TokenId).collect(),
     };
     let invalid = |field| Some((Refusal::InvalidInterbank, field));
     vec![
@@ -95,9 +89,10 @@ fn banks() -> Vec<Scenario> {
         ("terms for oneself", offer(1, 3, 0), invalid("other")),
         ("settling in one's own token", offer(2, 1, 0), invalid("terms.settlement_token")),
         ("settling in the other's", offer(2, 2, 0), invalid("terms.settlement_token")),
-        ("to oneself at another bank", wire(2, 1), None),
-        ("at the same bank", wire(1, 1), invalid("payee_token")),
-        ("nothing to another bank", wire(2, 0), Some((Refusal::ZeroAmount, "amount"))),
+        ("no bank", bank(&[]), None),
+        ("eight currencies", bank(&[1, 2, 3, 4, 5, 6, 7, 8]), None),
+        ("nine currencies", bank(&[1, 2, 3, 4, 5, 6, 7, 8, 9]), invalid("tokens")),
+        ("a bank twice", bank(&[1, 2, 1]), invalid("tokens")),
     ]
 }
 

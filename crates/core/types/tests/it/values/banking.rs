@@ -5,11 +5,13 @@ use kanjo_types::books::{
     AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord, ClosingBalances,
     ImportedDays, ImportedEntry, OverdraftSpan, ReplacedCategory,
 };
-use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
+use kanjo_types::interbank::{
+    InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode, WalletBankRecord,
+};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::Side;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::transaction::{InterbankTransfer, PayInterest};
+use kanjo_types::transaction::PayInterest;
 use kanjo_types::{ActionId, Amount, Date, NettingId, Operation, Record, TokenId};
 
 const TOKEN: TokenId = TokenId(1);
@@ -45,7 +47,6 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let entry = |side| ImportedEntry { date: date(), side, amount, reference: reference() };
     let entries = vec![entry(Side::Credit), entry(Side::Debit)];
     let set_terms = |mode| Operation::SetInterbankTerms { token, other, terms: terms(mode) };
-    let (from, payee_token, reference) = (wallet, other, reference());
     vec![
         ("pay_interest", interest(Side::Credit, DayCount::Act365, Rounding::Down)),
         ("pay_interest: charged", interest(Side::Debit, DayCount::ThirtyE360, Rounding::HalfEven)),
@@ -65,17 +66,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
             "set_interbank_terms: confidential",
             set_terms(SettlementMode::Confidential(NettingId([0x4e; 16]))),
         ),
-        (
-            "interbank_transfer",
-            Operation::InterbankTransfer(InterbankTransfer {
-                token,
-                from,
-                payee_token,
-                to,
-                amount,
-                reference,
-            }),
-        ),
+        ("set_bank", Operation::SetBank { wallet, tokens: vec![token, other] }),
         ("net_interbank", Operation::NetInterbank { token, settlement_token: RESERVES }),
         ("confirm_settlement", Operation::ConfirmSettlement { token, other, settled: amount }),
     ]
@@ -146,6 +137,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
             CloseRecord { token, through, links, trial_balance, action, time_ms, lines }.into(),
         ),
         ("interbank agreement", side.into()),
+        ("bank of a wallet", WalletBankRecord { wallet, links, tokens: vec![OTHER] }.into()),
     ]
 }
 

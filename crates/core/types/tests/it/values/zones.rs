@@ -39,16 +39,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
     let zone = |operation| Operation::Zone { operation: Box::new(operation) };
     let order = |payee, goods| {
         let (max_fee, reference) = (Amount(3), "order 17".to_owned());
-        zone(ZoneOperation::Order {
-            token,
-            payer: owner,
-            payee,
-            amount,
-            max_fee,
-            reference,
-            goods,
-            payee_token: None,
-        })
+        zone(ZoneOperation::Order { token, payer: owner, payee, amount, max_fee, reference, goods })
     };
     let leg = Leg { token: TokenId(1), from: other, to: home, amount, reference: String::new() };
     let (symbol, name, decimals, wallets_max) = ("JPY".to_owned(), "円".to_owned(), 2, 1_000);
