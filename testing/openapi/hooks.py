@@ -13,7 +13,7 @@ RULES = [
     # A cursor or event id must come from the server.
     (".*", "cursor|after"),
     # A pattern cannot bound a number: that of a token or posting has 32 bits.
-    (".*", "token|from_token|payee_token|payment"),
+    (".*", "token|from_token|tokens.*|payment"),
     ("get_token|list_holders|get_payment|get_movement|refund_split|prove_token", "id"),
     # The start of a range must precede its end, and a range has either dates or times.
     ("prove_extension|.*_statement", "from|to|from_ms|to_ms"),

@@ -28,7 +28,9 @@ done
 kanjo token issue RGBP operator 100
 kanjo interbank agree GBP BGBP --limit 50 --mode immediate --settlement-token RGBP --wallet operator
 kanjo interbank agree BGBP GBP --limit 50 --mode immediate --settlement-token RGBP --wallet bob
-kanjo pay alice bob 2 --token GBP --payee-token BGBP
+kanjo wallet bank bob BGBP
+kanjo pay alice bob 2 --token GBP
+kanjo wallet bank bob GBP BGBP
 kanjo token role set GBP freezer=operator,bob:1
 kanjo terms set alice --token GBP --class 1 --credit 50
 kanjo hold create alice bob 20 --token GBP --reference "room 12" --idempotency-key booking/12

@@ -109,7 +109,7 @@ pub struct CompanyArgs {
     key: Option<String>,
     /// An account that its files may pay, besides those of the bank's companies. Can be repeated.
     /// TOKEN is the deposit token of the payee's bank, if that is another one.
-    #[arg(long = "payee", value_name = "ACCOUNT=WALLET[@TOKEN][=NAME]")]
+    #[arg(long = "payee", value_name = "ACCOUNT=WALLET[=NAME]")]
     payees: Vec<String>,
     /// A person who makes requests. Can be repeated.
     #[arg(long = "maker", value_name = "NAME", required = true)]
@@ -219,18 +219,14 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     })
 }
 
-/// Resolves `ACCOUNT=WALLET[@TOKEN][=NAME]`, and returns the wallet's owner too.
+/// Resolves `ACCOUNT=WALLET[=NAME]`, and returns the wallet's owner too.
 fn mapping(session: &Session, text: &str) -> CliResult<(Mapping, UserId)> {
     let malformed = || CliError::usage(format!("'{text}' must be ACCOUNT=WALLET"));
     let (account, wallet) = text.split_once('=').ok_or_else(malformed)?;
     let (wallet, name) =
         wallet.split_once('=').map_or((wallet, None), |(it, name)| (it, Some(name.to_owned())));
-    let (wallet, token) = match wallet.split_once('@') {
-        Some((wallet, token)) => (wallet, Some(session.token(token)?.id)),
-        None => (wallet, None),
-    };
     let wallet = session.client.wallet(session.book.wallet(wallet)?)?;
-    Ok((Mapping { token, name, ..Mapping::new(account, wallet.id) }, wallet.owner))
+    Ok((Mapping { name, ..Mapping::new(account, wallet.id) }, wallet.owner))
 }
 
 pub(super) fn add_company(ctx: &Context, args: &CompanyArgs) -> CliResult {

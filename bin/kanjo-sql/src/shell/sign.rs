@@ -121,7 +121,6 @@ fn possible_kinds(sql: &str) -> BTreeSet<Kind> {
             }
             let found = parser.choose(&[
                 ("pay (", Kind::Pay),
-                ("pay_interbank (", Kind::Pay),
                 ("pay_in_zone (", Kind::Pay),
                 ("register_zone (", Kind::Other),
                 ("revive_zone (", Kind::Other),

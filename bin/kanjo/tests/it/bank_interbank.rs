@@ -13,7 +13,6 @@ use kanjo_testing::free_port;
 use kanjo_types::books::ImportedEntry;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::journal::Side;
-use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Access, Amount, Operation, ResultCode, TokenId, UserId, WalletId};
 use serde_json::json;
 
@@ -31,7 +30,7 @@ struct Banks {
 
 impl Banks {
     fn start() -> Self {
-        let mut rig = Rig::start("");
+        let rig = Rig::start("");
         let [core, link] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
         for line in [
             "key new botan --no-passphrase",
@@ -39,6 +38,8 @@ impl Banks {
             "token create BJPY --name Deposit --decimals 0 --issuer botan --charter none",
             "token create CBDC --name Reserves --decimals 0 --issuer bank --charter none",
             "token issue CBDC bank 10000",
+            "wallet bank yama BJPY",
+            "wallet bank cha BJPY",
             &format!("bank core init --data core2 --currency JPY --account {YAMA}=0"),
             &format!(
                 "bank init --data link2 --genesis ledger/genesis.json --token BJPY --currency JPY \
@@ -46,7 +47,7 @@ impl Banks {
             ),
             &format!(
                 "bank add-company yama --data link2 --account {YAMA}=yama --key yama --maker yui \
-                 --payee 0001-001-1234567=asa@DJPY=アサ"
+                 --payee 0001-001-1234567=asa=アサ"
             ),
             "api-key create yui --data link2 --scope submit --out yui.key",
             "api-key create ops2 --data link2 --scope submit --out ops2.key",
@@ -61,11 +62,6 @@ impl Banks {
         let node = Client::new(&rig.url(Part::Node)).unwrap();
         let tokens =
             ["DJPY", "BJPY", "CBDC"].map(|it| node.token_by_symbol(it).unwrap().unwrap().id);
-        rig.edit("companies/asa.json", |it| {
-            (it["payees"][0]["token"], it["payees"][1]["token"]) =
-                (json!(tokens[1]), json!(tokens[1]));
-        });
-        rig.restart(Part::Link);
         rig.bank("aiko", "issue 10000");
         Self { rig, node, tokens, botan: [core, link].map(|it| format!("http://{it}")), _processes }
     }
@@ -84,9 +80,12 @@ impl Banks {
         );
     }
 
-    fn agree(&self) {
+    /// Sets the terms of the first `count` banks.
+    fn agree(&self, count: usize) {
         let [own, theirs, settlement_token] = self.tokens;
-        for (name, token, other) in [("bank", own, theirs), ("botan", theirs, own)] {
+        for (name, token, other) in
+            [("bank", own, theirs), ("botan", theirs, own)].into_iter().take(count)
+        {
             self.submit(name, |wallet| {
                 let (limit, mode) = (Amount(2_000), SettlementMode::Netting);
                 let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet, mode };
@@ -100,18 +99,9 @@ impl Banks {
     }
 
     fn pay_asa(&self, amount: u128) {
-        let ([payee_token, token, _], to, amount) = (self.tokens, self.asa(), Amount(amount));
+        let ([_, token, _], to, amount) = (self.tokens, self.asa(), Amount(amount));
         let reference = String::new();
-        self.submit("yama", |from| {
-            Operation::InterbankTransfer(InterbankTransfer {
-                token,
-                from,
-                payee_token,
-                to,
-                amount,
-                reference,
-            })
-        });
+        self.submit("yama", |from| Operation::Transfer { token, from, to, amount, reference });
     }
 
     fn at_botan(&self, person: &str) -> BankClient {
@@ -157,8 +147,9 @@ fn a_file_pays_another_bank_whose_customer_redeems_and_both_links_reconcile() {
         assert!(report.contains(part), "{report}");
         request
     };
+    banks.agree(1);
     assert_eq!(import("<Cd>CNOR<")["state"], "failed");
-    banks.agree();
+    banks.agree(2);
     let paid = import("<Cd>AM23<");
     assert_eq!(paid["state"], "partly_completed");
     assert_eq!(banks.redeem(1_000), State::Completed, "its control account was empty");
@@ -216,7 +207,7 @@ fn a_file_pays_another_bank_whose_customer_redeems_and_both_links_reconcile() {
 #[test]
 fn the_net_position_is_booked_once_whatever_happens_to_its_booking() {
     let mut banks = Banks::start();
-    banks.agree();
+    banks.agree(2);
     let yui = banks.at_botan("yui");
     let change = |balance: u64| AccountChange { balance: Some(yen(balance).amount), closed: None };
     banks.botan_core().change(YAMA, &change(1_000)).unwrap();

@@ -328,9 +328,12 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
         ));
     }
     fixture.run_ok("token issue NJPY alice 1000");
-    let pay = "pay alice bob 100 --token NJPY --payee-token SJPY";
-    fixture.refused(pay, "no_interbank_agreement");
+    let pay = "pay alice bob 100 --token NJPY";
+    assert_prints(&fixture, "wallet bank bob SJPY", &["is now paid in SJPY"]);
     for (bank, token, other) in [("north", 3, 4), ("south", 4, 3)] {
+        if bank == "south" {
+            fixture.refused(pay, "no_interbank_agreement");
+        }
         let terms = json!({
             "enabled": true, "limit_minor": "1000", "settlement_token": 2, "mode": "netting",
             "wallet": wallet(&fixture, bank),
@@ -338,7 +341,9 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
         let agree = json!([{ "type": "set_interbank_terms", "token": token, "other": other, "terms": terms }]);
         submit(&fixture, bank, agree);
     }
-    let paid = id(&fixture.json(pay)["sent"], "id").to_owned();
+    let paid = fixture.json(pay);
+    assert_eq!(paid["payee_token"], 4);
+    let paid = id(&paid["sent"], "id").to_owned();
     assert_prints(&fixture, &format!("payment show {paid}-1"), &["bob, at the bank of SJPY"]);
     fixture.refused(&format!("reverse {paid} --token NJPY --reason FRAUD"), "not_reversible");
     for leg in ["", "-0", "-1"] {
@@ -358,14 +363,13 @@ fn a_payment_between_banks_is_refunded_and_reversed_by_any_of_its_ids() {
         "type": "transfer", "token": 3, "from": wallet(&fixture, "alice"),
         "to": wallet(&fixture, "bob"), "amount_minor": "30", "reference": "",
     });
-    let mut across = transfer.clone();
-    across["type"] = json!("interbank_transfer");
-    across["payee_token"] = json!(4);
+    let (across, mut transfer) = (transfer.clone(), transfer);
+    transfer["to"] = json!(wallet(&fixture, "north"));
     let mixed = submit(&fixture, "alice", json!([transfer, across]));
     let reverse = |options: &str| failing(&fixture, &format!("reverse {mixed}{options}"));
     // The payment to the other bank stands, and does not protect the rest of its transaction.
     let whole = format!("reverse {mixed} --token NJPY --reason FRAUD");
-    assert_prints(&fixture, &whole, &["30 NJPY recovered from bob"]);
+    assert_prints(&fixture, &whole, &["30 NJPY recovered from north"]);
     fixture.run_ok("pay bob south 30 --token SJPY");
     let error = reverse("-1 --token SJPY --reason FRAUD")["error"].take();
     assert_eq!(error["code"], "funds_moved");
@@ -384,6 +388,7 @@ fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_
     create("CASH", "operator", "--charter none");
     fixture.run_ok("token issue NJPY alice 1000");
     fixture.run_ok("token issue CASH north 1000");
+    fixture.run_ok("wallet bank bob SJPY");
     for (bank, tokens) in [("north", "NJPY SJPY"), ("south", "SJPY NJPY")] {
         let rights = format!("--scope submit,read-own --user {bank} --out {bank}.key");
         fixture.run_ok(&format!("api-key create {bank} --data ledger {rights}"));
@@ -394,7 +399,7 @@ fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_
     }
     fixture.refused("interbank show NJPY --api-key-file south.key", "forbidden");
     fixture.run_ok("api-key create app --data ledger --scope submit,read-own --user alice --out k");
-    let pay = "pay alice bob 100 --token NJPY --payee-token SJPY";
+    let pay = "pay alice bob 100 --token NJPY";
     let tried = format!("{pay} --dry-run --api-key-file k");
     assert_prints(&fixture, &tried, &["The limit between the banks"]);
 

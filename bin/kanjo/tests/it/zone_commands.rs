@@ -96,10 +96,13 @@ fn orders_of_one_batch_are_refunded_and_reversed_at_one_bank_and_across_two() {
     let (mut network, shell) = network(dir.path());
     network.add_second_bank(&network.business[0]).unwrap();
     let bank = |line: &str| shell.ok("financial", line);
-    bank("zone bind bob retail --token BJPY --wait 90s");
+    bank("key new carol --no-passphrase");
+    bank("user create carol --key carol --with-wallet");
+    bank("wallet bank carol BJPY");
+    bank("zone bind carol retail --token BJPY --wait 90s");
     network.kill("relay-retail-1").unwrap();
-    let [same, across, outside] = ["", " --payee-token BJPY", " --payee-token BJPY --outside"]
-        .map(|options| format!("zone pay alice bob 1000 --token JPY --until accepted{options}"))
+    let [same, across, outside] = ["bob", "carol", "carol --outside"]
+        .map(|payee| format!("zone pay alice {payee} 1000 --token JPY --until accepted"))
         .map(|line| shell.ok("retail", &line)["order"].as_str().unwrap().to_owned());
     shell.fails("retail", &format!("zone refund {same}"), (1, "mirror_token"));
     shell.fails("financial", &format!("zone refund {same}"), (1, "unknown_order"));
@@ -122,18 +125,18 @@ fn orders_of_one_batch_are_refunded_and_reversed_at_one_bank_and_across_two() {
         assert_eq!(view["business"]["payee_symbol"], view["financial"]["payee_symbol"]);
         fields.map(|field| view["financial"][field].clone())
     });
-    let expected = json!([[null, "300", "100"], ["BJPY", "300", "700"], ["BJPY", "1000", "0"]]);
+    let expected = json!([[null, "300", "100"], ["BJPY", "300", "700"], [null, "1000", "0"]]);
     assert_eq!(json!(views), expected);
 
-    let unbound = bank("zone unbind bob retail --token BJPY --wait 90s");
+    let unbound = bank("zone unbind carol retail --token BJPY --wait 90s");
     assert_eq!(unbound["binding"]["is_bound"], false);
-    let pay = "zone pay alice bob 1 --token JPY --payee-token BJPY";
+    let pay = "zone pay alice carol 1 --token JPY";
     shell.fails("retail", pay, (1, "payee_not_bound"));
     network.wait_synced(&network.business[0]).unwrap();
-    let mirrors = [("alice", "JPY"), ("bob", "JPY"), ("bob", "BJPY")];
+    let mirrors = [("alice", "JPY"), ("bob", "JPY"), ("carol", "BJPY")];
     assert_eq!(mirrors.map(|(who, what)| shell.balance("retail", who, what)), [19_370, 20_600, 0]);
-    let bindings = shell.ok("retail", "zone show financial --user bob")["bindings"].clone();
-    assert_eq!([&bindings[0]["is_bound"], &bindings[1]["is_bound"]], [true, false]);
+    let bindings = shell.ok("retail", "zone show financial --user carol")["bindings"].clone();
+    assert_eq!(bindings[0]["is_bound"], false);
 }
 
 fn run_dev_twice(options: &[&str]) {

@@ -190,7 +190,6 @@ pub struct OrderRequest {
     max_fee: Amount,
     reference: String,
     goods: Vec<Leg>,
-    payee_token: Option<TokenId>,
 }
 
 impl OrderRequest {
@@ -198,14 +197,7 @@ impl OrderRequest {
     #[must_use]
     pub fn new(token: TokenId, payer: UserId, payee: Payee, amount: Amount) -> Self {
         let (max_fee, reference, goods) = Default::default();
-        Self { token, payer, payee, amount, max_fee, reference, goods, payee_token: None }
-    }
-
-    /// Sets the token of the payee's bank, by its id in the financial zone. Without it, a user who
-    /// has bound just one token gets that one, and any other payee the payer's.
-    #[must_use]
-    pub fn payee_token(self, payee_token: Option<TokenId>) -> Self {
-        Self { payee_token, ..self }
+        Self { token, payer, payee, amount, max_fee, reference, goods }
     }
 
     /// Sets the greatest fee that the payer accepts.
@@ -230,18 +222,8 @@ impl OrderRequest {
 
 impl From<OrderRequest> for Operation {
     fn from(request: OrderRequest) -> Self {
-        let OrderRequest { token, payer, payee, amount, max_fee, reference, goods, payee_token } =
-            request;
-        operation(ZoneOperation::Order {
-            token,
-            payer,
-            payee,
-            amount,
-            max_fee,
-            reference,
-            goods,
-            payee_token,
-        })
+        let OrderRequest { token, payer, payee, amount, max_fee, reference, goods } = request;
+        operation(ZoneOperation::Order { token, payer, payee, amount, max_fee, reference, goods })
     }
 }
 

@@ -351,6 +351,10 @@ pub struct WalletView {
     pub label: Option<accounts::LabelView>,
     /// Whether the wallet is closed.
     pub closed: bool,
+    /// The deposit tokens in which the wallet is paid: those that its owner has named, or else
+    /// those that it has held. A payment in another bank's token arrives in one of these.
+    #[schema(value_type = Vec<schema::TokenId>)]
+    pub banks: Vec<TokenId>,
     /// Balances, in ascending order of token id. A response has at most [`PAGE_MAX`].
     pub balances: Vec<BalanceView>,
     /// If the wallet has further balances, pass this as `from_token` to get them.
@@ -359,6 +363,18 @@ pub struct WalletView {
     pub next_token: Option<TokenId>,
     /// The response reflects at least this block height.
     pub height: u64,
+}
+
+impl WalletView {
+    /// Returns the token in which the wallet pays a request for `asked`, which has `decimals`
+    /// places: that token if the wallet has ever held it, or else that of its bank. The ledger refuses the
+    /// latter unless the banks exchange the two at par.
+    #[must_use]
+    pub fn token_to_pay(&self, asked: TokenId, decimals: u8) -> TokenId {
+        let is_own = |it: &&BalanceView| self.banks.contains(&it.token) && it.decimals == decimals;
+        let held = self.balances.iter().find(|it| it.token == asked);
+        held.or_else(|| self.balances.iter().find(is_own)).map_or(asked, |it| it.token)
+    }
 }
 
 /// A user.

@@ -27,8 +27,7 @@ use kanjo_types::relation::{RelationChange, StagingStep};
 use kanjo_types::row::RowChange;
 use kanjo_types::split::{Portion, SplitPart};
 use kanjo_types::transaction::{
-    CreateToken, InterbankTransfer, PayInterest, PayRequest, Refund, RequestPayment, Reserve,
-    Schedule, Split,
+    CreateToken, PayInterest, PayRequest, Refund, RequestPayment, Reserve, Schedule, Split,
 };
 use kanjo_types::zone::client::SLOTS_MAX;
 use kanjo_types::{
@@ -193,6 +192,12 @@ impl<'a> Labels<'a> {
     /// Returns a token's symbol, or its number if the token is unknown.
     pub fn symbol(&self, id: TokenId) -> String {
         self.token(id).map_or_else(|| format!("token {id}"), |token| token.symbol)
+    }
+
+    /// Returns the symbols of several tokens, separated by commas.
+    #[must_use]
+    pub fn symbols(&self, tokens: &[TokenId]) -> String {
+        tokens.iter().map(|token| self.symbol(*token)).collect::<Vec<_>>().join(", ")
     }
 
     /// Formats an amount in tokens with the symbol, or in smallest units if the token is
@@ -461,21 +466,14 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::SetInterbankTerms { token, other, terms } => {
             banking::terms_text(*token, *other, terms, labels)
         }
-        Operation::InterbankTransfer(InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            reference,
-        }) => {
+        Operation::SetBank { wallet: id, tokens } if tokens.is_empty() => {
+            format!("withdraw the bank that wallet {} has named", wallet(id))
+        }
+        Operation::SetBank { wallet: id, tokens } => {
             format!(
-                "pay {} from {} to {}, who receives {}{}",
-                labels.money(*token, *amount),
-                wallet(from),
-                wallet(to),
-                labels.symbol(*payee_token),
-                reference_suffix(reference)
+                "have wallet {} paid in {}, also by other banks",
+                wallet(id),
+                labels.symbols(tokens)
             )
         }
         Operation::NetInterbank { token, settlement_token } => format!(

@@ -169,6 +169,7 @@ fn has_secret_keys(table: Table) -> bool {
         | Table::ExternalIds
         | Table::Refunds
         | Table::Closures
+        | Table::WalletBanks
         | Table::ZoneClients
         | Table::ZonePackets
         | Table::ZoneReceipts

@@ -260,8 +260,9 @@ pub(super) async fn wallet(
         let height = tip.height;
         let (owner, record) = (row.owner, row.hash);
         let (label, closed) = (reader.label(LabelSubject::Wallet(id)), reader.is_closed(id));
+        let banks = reader.banks_of(id);
         (
-            WalletView { id, owner, record, label, closed, balances, next_token, height },
+            WalletView { id, owner, record, label, closed, banks, balances, next_token, height },
             reader.newest,
         )
     };

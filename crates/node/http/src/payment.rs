@@ -704,8 +704,11 @@ pub(super) async fn payment_request(
         let mut draft = None;
         if let Some(it) = &newest {
             label = item_label(history, &it.entry, &it.body, Item::Request(id))?.label;
-            let paid = it.payments().find(|(_, paid)| paid.item == Some(Item::Request(id)));
-            let paid = paid.filter(|(_, paid)| history.may_read_posting(it, paid));
+            let paid = it.payments().find(|&(number, paid)| {
+                paid.item == Some(Item::Request(id))
+                    && history.may_read_posting(it, paid)
+                    && !history.yields_to_other_leg(it, number, paid, |_| true)
+            });
             draft = paid.and_then(|(number, paid)| history.payment_draft(it, number, paid));
         }
         let is_late = request.status == PaymentRequestStatus::Open

@@ -74,6 +74,12 @@ impl<'a> TrackedReader<'a> {
         }
     }
 
+    pub(super) fn banks_of(&mut self, wallet: WalletId) -> Vec<TokenId> {
+        // The response must wait until the row that decides them is final.
+        self.auxiliary_record(Table::WalletBanks, RowKey::wallet(wallet));
+        self.ledger.banks_of(wallet)
+    }
+
     pub(super) fn is_closed(&mut self, wallet: WalletId) -> bool {
         let closure = self.auxiliary_record(Table::Closures, RowKey::wallet(wallet));
         matches!(closure, Some(Record::Closure(closure)) if closure.closed)

@@ -38,8 +38,8 @@ pub struct OffLedger {
     pub owner: Holder,
     /// The holders of other wallets, with their accounts at this bank.
     pub holders: HashMap<WalletId, Holder>,
-    /// The accounts of wallets at other banks, by the bank's token. A wallet can have one at each.
-    pub accounts_elsewhere: HashMap<(TokenId, WalletId), String>,
+    /// The accounts of the owner's payees, which are the only ones known at other banks.
+    pub payees: HashMap<WalletId, String>,
     /// The symbols of the other banks' tokens.
     pub banks: HashMap<TokenId, String>,
     /// The transfers of payment files, by the transaction that paid each.
@@ -65,7 +65,7 @@ impl OffLedger {
         if let Some(wallet) = entry.counterparty_wallet() {
             let known = self.holders.get(&wallet);
             account = account.or_else(|| match entry.counterparty_token {
-                Some(token) => self.accounts_elsewhere.get(&(token, wallet)).cloned(),
+                Some(_) => self.payees.get(&wallet).cloned(),
                 None => known?.account.clone(),
             });
             names.extend(known.into_iter().flat_map(|it| it.names.clone()));

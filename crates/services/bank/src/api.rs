@@ -4,7 +4,7 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_api::schema;
 use kanjo_bank_files::Decimal;
-use kanjo_types::{TokenId, TransactionId, WalletId};
+use kanjo_types::{TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -148,9 +148,6 @@ pub struct ItemView {
     /// The payee's wallet.
     #[schema(value_type = Option<schema::WalletId>)]
     pub payee_wallet: Option<WalletId>,
-    /// The token of the payee's bank, if that is another one.
-    #[schema(value_type = Option<schema::TokenId>)]
-    pub payee_token: Option<TokenId>,
     /// The amount.
     pub amount: String,
     /// The execution date.

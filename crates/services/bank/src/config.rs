@@ -6,7 +6,7 @@
 use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_bank_files::Decimal;
 use kanjo_bank_files::iso20022::{Currency, is_bic};
-use kanjo_types::{TokenId, UserId, WalletId};
+use kanjo_types::{UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -242,9 +242,6 @@ pub struct Mapping {
     pub account_type: Option<String>,
     /// The wallet.
     pub wallet: WalletId,
-    /// The number of the token in which a payee at another bank is paid.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub token: Option<TokenId>,
     /// The holder's name for statements. For Zengin it must be in kana or Latin letters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -254,7 +251,7 @@ impl Mapping {
     /// Maps an account of any kind.
     #[must_use]
     pub fn new(account: &str, wallet: WalletId) -> Self {
-        Self { account: account.to_owned(), account_type: None, wallet, token: None, name: None }
+        Self { account: account.to_owned(), account_type: None, wallet, name: None }
     }
 }
 
@@ -308,8 +305,6 @@ impl ZoneRule {
 impl Company {
     pub(crate) fn check(&self) -> Result<(), SettingError> {
         require(!self.accounts.is_empty(), "accounts", "a company needs at least one")?;
-        let are_here = self.accounts.iter().all(|it| it.token.is_none());
-        require(are_here, "accounts", "only a payee can have the token of another bank")?;
         let mut seen = BTreeSet::new();
         for (setting, mappings) in [("accounts", &self.accounts), ("payees", &self.payees)] {
             for Mapping { account, name, .. } in mappings {

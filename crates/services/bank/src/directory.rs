@@ -75,10 +75,7 @@ impl Configuration {
         for (other_name, other) in &self.companies {
             for (own, theirs) in [(&company, other), (other, &company)] {
                 for mapping in &own.accounts {
-                    let mut payees = theirs
-                        .payees
-                        .iter()
-                        .filter(|it| it.wallet != mapping.wallet || it.token.is_some());
+                    let mut payees = theirs.payees.iter().filter(|it| it.wallet != mapping.wallet);
                     let clashes = theirs.accounts.iter().any(|it| it.account == mapping.account)
                         || payees.any(|it| it.account == mapping.account);
                     let problem = format!("{other_name} also maps {}", mapping.account);

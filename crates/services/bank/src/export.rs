@@ -85,13 +85,10 @@ impl Bank {
         for (mapping, company) in own.chain(all) {
             let holder = known.holders.entry(mapping.wallet).or_default();
             holder.names.extend(mapping.name.iter().chain(company).cloned());
-            let account = || mapping.account.clone();
-            match mapping.token.filter(|token| *token != self.ledger.token) {
-                Some(token) => {
-                    known.accounts_elsewhere.entry((token, mapping.wallet)).or_insert_with(account)
-                }
-                None => holder.account.get_or_insert_with(account),
-            };
+            holder.account.get_or_insert_with(|| mapping.account.clone());
+        }
+        for mapping in company.payees.iter().rev() {
+            known.payees.insert(mapping.wallet, mapping.account.clone());
         }
         known
     }

@@ -221,8 +221,7 @@ impl<'a> Translator<'a> {
         if !self.company.payees.contains(payee) {
             self.check_bank(creditor)?;
         }
-        let payee_token = payee.token.filter(|token| *token != self.bank.ledger.token);
-        if payee.wallet == debtor.wallet && payee_token.is_none() {
+        if payee.wallet == debtor.wallet {
             return Err(LineError::SameWallet);
         }
         if codec::length(&transfer.references) > REFERENCES_BYTES_MAX {
@@ -238,7 +237,6 @@ impl<'a> Translator<'a> {
             date,
             payee: payee.account.clone(),
             to: payee.wallet,
-            payee_token,
             debtor_name: name(&batch.debtor),
             creditor_name: name(creditor),
             references: transfer.references.clone(),

@@ -21,7 +21,6 @@ use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::journal::JournalLine;
 use kanjo_types::money::Condition;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::zone::order::ZoneOperation;
 use kanjo_types::{
     Access, Amount, KeySignature, Operation, Record, Refusal, SignedTransaction, TokenId,
@@ -175,18 +174,7 @@ impl Ledger {
             }
             Movement::Transfer(it) => {
                 let (to, reference) = (it.to, it.ledger_reference());
-                let transfer = match it.payee_token {
-                    Some(payee_token) => Operation::InterbankTransfer(InterbankTransfer {
-                        token,
-                        from,
-                        payee_token,
-                        to,
-                        amount,
-                        reference,
-                    }),
-                    None => Operation::Transfer { token, from, to, amount, reference },
-                };
-                self.sign(&[company], transfer)
+                self.sign(&[company], Operation::Transfer { token, from, to, amount, reference })
             }
             &Movement::Charge(client) => {
                 zone(ZoneOperation::Charge { client, token, owner, amount })

@@ -5,7 +5,7 @@ use crate::saga::{Flow, Saga, Step};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_bank_files::order::References;
 use kanjo_types::transaction::REFERENCE_BYTES_MAX;
-use kanjo_types::{Amount, ClientId, Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, ClientId, Hash, UserId, WalletId};
 use std::collections::BTreeSet;
 
 /// The period of approval thresholds and of the limits on requests and charges.
@@ -35,8 +35,6 @@ pub(crate) struct Transfer {
     pub date: String,
     pub payee: String,
     pub to: WalletId,
-    /// The token of the payee's bank, if that is another one.
-    pub payee_token: Option<TokenId>,
     /// The names as the file states them, or empty. They never reach the ledger.
     pub debtor_name: String,
     pub creditor_name: String,
@@ -253,7 +251,6 @@ impl Case {
                 account: item.account.clone(),
                 payee: transfer.map(|it| it.payee.clone()),
                 payee_wallet: transfer.map(|it| it.to),
-                payee_token: transfer.and_then(|it| it.payee_token),
                 amount: item.amount.to_decimal(format.decimals),
                 date: transfer.map(|it| it.date.clone()),
                 reference: transfer.map(Transfer::ledger_reference),

@@ -15,6 +15,8 @@ use kanjo_types::{
     ChainId, Genesis, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId,
     WalletId,
 };
+use parking_lot::Mutex;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,6 +43,9 @@ pub(crate) struct Manager {
     pub custodian: Custodian,
     keyring: Keyring,
     valid_for: Duration,
+    /// For each token that was paid in, the last height at which its bank is known to have had no
+    /// terms for another, or `None` once it has.
+    without_terms: Mutex<HashMap<TokenId, Option<u64>>>,
 }
 
 impl Manager {
@@ -65,7 +70,22 @@ impl Manager {
             custodian: Custodian::open(&audit, Durability::Disk, repeat_window_ms)?,
             keyring,
             valid_for,
+            without_terms: Mutex::default(),
         })
+    }
+
+    /// Returns whether a payment in `token` in the block at `height` can have gone to another bank.
+    /// The node is asked at most once for each block, so that a ledger with one bank does not have
+    /// to look up each payment.
+    pub(crate) fn may_have_crossed(&self, token: TokenId, height: u64) -> Result<bool> {
+        let mut known = self.without_terms.lock();
+        let checked = known.entry(token).or_insert(Some(0));
+        if checked.is_some_and(|checked| checked < height) {
+            let position = self.client.interbank_position(&TokenRef::Number(token));
+            let position = position.map_err(problem::of_query)?;
+            *checked = position.agreements.is_empty().then_some(height);
+        }
+        Ok(checked.is_none())
     }
 
     /// Returns the current settings and keys.

@@ -15,7 +15,9 @@ use kanjo_client::{AttributeOpening, Client, ClientError, Page};
 use kanjo_limits::RecentMap;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::{Record, RowKey, Table, UserRecord};
-use kanjo_types::{Access, ChainId, Hash, Operation, PublicKey, TransactionBody, UserId, WalletId};
+use kanjo_types::{
+    Access, ChainId, Hash, Operation, PublicKey, TokenId, TransactionBody, UserId, WalletId,
+};
 use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -239,6 +241,7 @@ pub(crate) fn creation(
     number: u64,
     label: impl FnOnce(LabelTarget) -> Operation,
     name: Option<&AttributeOpening>,
+    banks: Vec<TokenId>,
 ) -> Vec<Operation> {
     let access = Access::Single(key);
     let owner = UserId::derive(chain, &access, number);
@@ -247,12 +250,14 @@ pub(crate) fn creation(
         Operation::CreateWallet { owner, number: 0 },
         label(LabelTarget::User(owner)),
     ];
-    operations.into_iter().chain(name.map(|name| name.operation(owner))).collect()
+    let wallet = WalletId::derive(chain, owner, 0);
+    let bank = (!banks.is_empty()).then_some(Operation::SetBank { wallet, tokens: banks });
+    operations.into_iter().chain(name.map(|name| name.operation(owner))).chain(bank).collect()
 }
 
 /// Changes the key of the new customer, if `body` is a [`creation`].
 pub(crate) fn assign_key(body: &mut TransactionBody, key: PublicKey) {
-    use Operation::{CreateUser, CreateWallet, Label, SetAttribute};
+    use Operation::{CreateUser, CreateWallet, Label, SetAttribute, SetBank};
     if let [
         CreateUser { access, number },
         CreateWallet { owner, .. },
@@ -263,8 +268,11 @@ pub(crate) fn assign_key(body: &mut TransactionBody, key: PublicKey) {
         *access = Access::Single(key);
         *owner = UserId::derive(body.chain, access, *number);
         *target = LabelTarget::User(*owner);
-        if let [SetAttribute { user, .. }] = rest {
+        if let [SetAttribute { user, .. }, ..] = rest {
             *user = *owner;
+        }
+        if let [.., SetBank { wallet, .. }] = rest {
+            *wallet = WalletId::derive(body.chain, *owner, 0);
         }
     }
 }

@@ -4,12 +4,10 @@ use super::{PaymentStep, PaymentStepKind};
 use crate::history::VersionLink;
 use crate::journal::is_booked;
 use kanjo_types::codec::DecodeError;
-use kanjo_types::journal::{
-    Account, AccountPair, Item, Posting, PostingKind, Postings, all_postings,
-};
+use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind, Postings, all_postings};
 use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
-use kanjo_types::transaction::{InterbankTransfer, PayRequest, Refund, Reserve, Split};
+use kanjo_types::transaction::{PayRequest, Refund, Reserve, Split};
 use kanjo_types::{
     Amount, Operation, Record, ResultCode, ScheduleId, TokenId, TransactionBody, UserId, WalletId,
 };
@@ -77,17 +75,6 @@ fn attempts(operation: u32, request: &Operation) -> Vec<Posting> {
     match request {
         Operation::Transfer { token, from, to, amount, reference } => {
             vec![attempt(PostingKind::Payment, token, (from, to), *amount, reference)]
-        }
-        &Operation::InterbankTransfer(InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            ref reference,
-        }) => {
-            let payment = attempt(PostingKind::Payment, &token, (&from, &to), amount, reference);
-            vec![Posting { to: Account::Interbank { token: payee_token, wallet: to }, ..payment }]
         }
         Operation::Reserve(Reserve { token, from, to, amount, reference, .. }) => {
             vec![attempt(PostingKind::Hold, token, (from, to), *amount, reference)]
@@ -213,8 +200,7 @@ impl StoredTransaction {
         self.entry.result.is_ok() || is_signed_for(&self.body, owner)
     }
 
-    /// Returns the other leg of a payment or refund between two banks. One that failed has only the
-    /// payer's.
+    /// Returns the other leg of a payment or refund between two banks. One that failed has no legs.
     #[must_use]
     pub fn other_leg(&self, number: u32) -> Option<&Posting> {
         let leg = self.postings.get(number as usize).filter(|_| self.failure.is_none())?;

@@ -1,4 +1,4 @@
-//! `kanjo wallet`: open, list, show, history, watch, label, close.
+//! `kanjo wallet`: open, list, show, history, watch, label, bank, close.
 
 use super::label::{LabelArgs, RelabelArgs, relabel};
 use super::list::{self, FilterArgs};
@@ -9,12 +9,13 @@ use kanjo_api::journal::{JournalEntry, booked_balance};
 use kanjo_api::payee_name::PayeeNameStatus;
 use kanjo_api::{BalanceView, HistoryPage, RecordView, TermsView, TokenView, WalletView};
 use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::check_name;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, label_text, short, utc};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
-    AuthoredOperations, SendOutcome, SignArgs, access_of, send, send_cosigned,
+    AuthoredOperations, SendOutcome, SignArgs, access_of, print_sent, send, send_cosigned,
 };
 use kanjo_client::Page;
 use kanjo_types::journal::{Balances, Side};
@@ -23,7 +24,7 @@ use kanjo_types::record::{Record, WalletStateRecord};
 use kanjo_types::{Amount, Operation, SignedAmount, UserId, WalletId};
 use serde_json::json;
 
-/// Wallets: open, list, show, history, watch, label, close.
+/// Wallets: open, list, show, history, watch, label, bank, close.
 #[derive(Debug, Subcommand)]
 pub enum WalletCommand {
     /// Open a wallet for a user.
@@ -73,6 +74,22 @@ pub enum WalletCommand {
         /// The changes to the label.
         #[command(flatten)]
         label: RelabelArgs,
+    },
+    /// Name a wallet's bank, so that payments from other banks arrive in its token.
+    #[command(after_help = "Example:\n  kanjo wallet bank carol BJPY\n\n\
+        The owner signs. Until it does, a wallet's bank is the one whose token it has held.")]
+    Bank {
+        /// Wallet id or local name.
+        wallet: String,
+        /// The bank's token, or one for each currency: symbols or numbers.
+        #[arg(required_unless_present = "clear", value_name = "TOKEN")]
+        tokens: Vec<String>,
+        /// Withdraw the name.
+        #[arg(long, conflicts_with = "tokens")]
+        clear: bool,
+        /// How the transaction is signed.
+        #[command(flatten)]
+        sign: SignArgs,
     },
     /// Close an empty wallet for good, so that nothing can be paid to it. Its owner signs.
     #[command(after_help = "Example:\n  kanjo wallet close savings")]
@@ -147,6 +164,7 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
             let view = find(&session, session.book.wallet(&wallet)?)?;
             relabel(ctx, &session, LabelTarget::Wallet(view.id), view.owner, &label)
         }
+        WalletCommand::Bank { wallet, tokens, sign, .. } => set_bank(ctx, &wallet, &tokens, &sign),
         WalletCommand::Close { wallet, sign } => close(ctx, &wallet, &sign),
         WalletCommand::Name { name, id } => {
             check_name(&name)?;
@@ -207,6 +225,22 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     )
 }
 
+fn set_bank(ctx: &Context, wallet: &str, tokens: &[String], sign: &SignArgs) -> CliResult {
+    let session = ctx.session()?;
+    let wallet = session.book.wallet(wallet)?;
+    let tokens = tokens.iter().map(|it| Ok(session.token(it)?.id));
+    let tokens = tokens.collect::<CliResult<Vec<_>>>()?;
+    let json = json!({ "wallet": wallet, "tokens": tokens });
+    let done = match Labels::of(&session).symbols(&tokens) {
+        none if none.is_empty() => "no longer names a bank".to_owned(),
+        symbols => format!("is now paid in {symbols}"),
+    };
+    let signers = [find(&session, wallet)?.owner];
+    let operations = vec![Operation::SetBank { wallet, tokens }];
+    let sent = send_cosigned(ctx, &session, &signers, operations, sign)?;
+    print_sent(ctx, json, &sent, &format!("Wallet {} {done}.", session.wallet_label(wallet)), "")
+}
+
 fn close(ctx: &Context, wallet: &str, sign: &SignArgs) -> CliResult {
     let session = ctx.session()?;
     let wallet = session.book.wallet(wallet)?;
@@ -255,6 +289,9 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
                 "  label  {}",
                 label_text(it.external_id.as_ref(), it.category.as_ref(), &it.metadata)
             );
+        }
+        if !view.banks.is_empty() {
+            say!("  bank   {}", Labels::of(&session).symbols(&view.banks));
         }
         if view.closed {
             say!("  {}", bold("closed"));

@@ -7,6 +7,7 @@ use clap::Args;
 use kanjo_api::TokenView;
 use kanjo_cli_kit::args::{ConditionArg, parse_amount_or_zero, parse_condition};
 use kanjo_cli_kit::context::{Context, Session};
+use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::dry_run::DryRunArgs;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
@@ -14,9 +15,9 @@ use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, earlier_operations};
 use kanjo_client::now_ms;
+use kanjo_types::journal::Side;
 use kanjo_types::money::Condition;
-use kanjo_types::transaction::InterbankTransfer;
-use kanjo_types::{Amount, Hash, Operation, UserId, WalletId};
+use kanjo_types::{Amount, Hash, Operation, TokenId, UserId, WalletId};
 use serde_json::json;
 
 /// Options of `kanjo pay`.
@@ -26,11 +27,10 @@ use serde_json::json;
     kanjo pay alice bob 12.50 --token VSM --dry-run\n  \
     kanjo pay alice bob 12.50 --token VSM --max-fee 0.05\n  \
     kanjo pay alice bob 12.50 --token VSM --value-date 2026-03-31\n  \
-    kanjo pay alice bob 5000 --token AJPY --payee-token BJPY\n  \
     kanjo pay alice bob 12.50 --token VSM --require \"balance>=500\" \\\n    \
     --require \"bob balance<=20\" --not-after 2026-12-01T00:00:00Z\n\n\
     The owner of the paying wallet signs locally; the private key is never sent. The command\n\
-    returns when the payment is final."
+    returns when the payment is final. A payee at another bank gets that bank's token, at par."
 )]
 pub struct PayArgs {
     #[command(flatten)]
@@ -57,9 +57,6 @@ pub struct PaymentArgs {
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
     reference: String,
-    /// Pay a customer of another bank, at par: the payee receives this token.
-    #[arg(long, value_name = "SYMBOL", conflicts_with = "value_date")]
-    payee_token: Option<String>,
     #[command(flatten)]
     date: ValueDateArgs,
     #[command(flatten)]
@@ -166,24 +163,13 @@ pub fn pay_with(
         args.conditions.operations(&session, from, &token, amount, author, sign)?;
     operations.extend(args.date.operation());
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
-    let other = args.payee_token.as_ref().map(|it| session.token(it)).transpose()?;
-    let other = other.filter(|it| it.id != token.id);
-    let payee_token = other.as_ref().map(|it| it.id);
-    operations.push(match (token.id, payee_token) {
-        (token, Some(payee_token)) => Operation::InterbankTransfer(InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            reference,
-        }),
-        (token, None) => Operation::Transfer { token, from, to, amount, reference },
-    });
+    operations.push(Operation::Transfer { token: token.id, from, to, amount, reference });
     let signers = args.date.signers(ctx, &session, &token, vec![author], sign, mode)?;
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = mode.send(ctx, &session, &signers, operations, sign)? else { return Ok(()) };
-    let is_top_up = token.policy.fee.is_some_and(|it| it.treasury == Some(from)) && other.is_none();
+    let payee_token = payee_token(&session, &sent);
+    let is_top_up =
+        token.policy.fee.is_some_and(|it| it.treasury == Some(from)) && payee_token.is_none();
     let fee = fee(&token, from, amount).filter(|_| !is_top_up);
     let json = json!({
         "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount_minor": amount,
@@ -198,11 +184,20 @@ pub fn pay_with(
         let to = session.wallet_label(to);
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let fee = fee.map_or_else(String::new, |fee| format!(", and a fee of {}", money(fee)));
-            let other = other.map(|it| format!(" in {}", it.symbol)).unwrap_or_default();
+            let other = payee_token.map(|it| format!(" in {}", Labels::of(&session).symbol(it)));
+            let other = other.unwrap_or_default();
             say!("Paid {} from {from} to {to}{other}{}{fee}.", bold(&shown), args.date.text());
         }
         say!("  {}", dim(&sent.summary()));
     })
+}
+
+/// Returns the token that the payee has got, if that is another bank's. The payment is final, so a
+/// failure to read it is not the command's failure.
+fn payee_token(session: &Session, sent: &SendOutcome) -> Option<TokenId> {
+    let SendOutcome::Recorded { id, .. } = sent else { return None };
+    let entries = session.client.transaction(*id).ok()?.entries;
+    entries.iter().filter(|it| it.direction == Side::Debit).find_map(|it| it.counterparty_token)
 }
 
 /// Returns the fee that the payer owes on top of `amount` under the token's current policy.

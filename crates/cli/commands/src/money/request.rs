@@ -95,7 +95,8 @@ pub struct PayArgs {
     /// Pay only if the request is for this amount, in tokens. Default: what it asks for.
     #[arg(long, value_name = "AMOUNT", requires = "token")]
     amount: Option<String>,
-    /// Pay only if the request is in this token.
+    /// Pay in this token, which must be the request's or another bank's at par. Default: the
+    /// request's, or that of the payer's bank if the wallet has never held it.
     #[arg(long, value_name = "SYMBOL")]
     token: Option<String>,
     #[command(flatten)]
@@ -165,7 +166,9 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let request = args.request;
     let from = session.book.wallet(&args.from)?;
     let asked = session.client.payment_request(request)?;
-    let view = session.token(args.token.as_ref().unwrap_or(&asked.token.to_string()))?;
+    let payer = wallet::find(&session, from)?;
+    let usual = payer.token_to_pay(asked.token, asked.decimals).to_string();
+    let view = session.token(args.token.as_ref().unwrap_or(&usual))?;
     let amount = args.amount.as_ref().map(|text| parse_amount(text, view.decimals)).transpose()?;
     let token = view.id;
     let to = asked.to;
@@ -175,7 +178,7 @@ fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
         // The payer sees this before it enters its passphrase.
         print_terms(&session, &asked, name.as_ref());
     }
-    let author = wallet::find(&session, from)?.owner;
+    let author = payer.owner;
     let signers = [author];
     let mut operations =
         args.conditions.operations(&session, from, &view, amount, author, &args.sign)?;

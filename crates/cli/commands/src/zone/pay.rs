@@ -41,10 +41,6 @@ pub struct PayArgs {
     /// The mirror token's symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
-    /// The token of the payee's bank: its mirror, or with --outside the financial zone's token.
-    /// Default: the payer's, unless the payee has bound just one token, and not that one.
-    #[arg(long, value_name = "SYMBOL")]
-    payee_token: Option<String>,
     /// The business zone, by its local name. Default: the ledger at --node.
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
@@ -118,29 +114,6 @@ fn mirror_token(session: &Session, token: &TokenView) -> CliResult<MirrorTokenRe
         .hint(format!("{advice}; for other tokens, use 'kanjo pay'")))
 }
 
-/// Returns the id that the token of `--payee-token` has in the financial zone.
-fn payee_token(
-    args: &PayArgs,
-    business: &Session,
-    payer: &MirrorTokenRecord,
-    financial: Option<&Session>,
-) -> CliResult<Option<TokenId>> {
-    let Some(symbol) = &args.payee_token else { return Ok(None) };
-    if args.outside {
-        let financial = financial.ok_or_else(|| {
-            CliError::new("unknown_peer", format!("cannot look up {symbol} in the financial zone"))
-                .hint("name that zone with --peer URL")
-        })?;
-        return Ok(Some(financial.token(symbol)?.id));
-    }
-    let mirror = mirror_token(business, &business.token(symbol)?)?;
-    if mirror.client != payer.client {
-        let message = format!("{symbol} and {} belong to different financial zones", args.token);
-        return Err(CliError::new("no_interbank_agreement", message));
-    }
-    Ok(Some(mirror.origin))
-}
-
 /// Returns the fee that the financial zone charges for `amount` now, or soon if that is more.
 fn proven_fee(financial: &Session, token: TokenId, amount: Amount) -> CliResult<Amount> {
     let Some(rules) = financial.proven.token(token)?.rules else { return Ok(Amount::ZERO) };
@@ -195,8 +168,8 @@ fn explain(error: CliError) -> CliError {
              payment. See the newest orders: kanjo zone show ZONE"
         }
         "payee_not_bound" => {
-            "the payee must have bound a wallet to this zone; if it has bound several tokens, name \
-             one with --payee-token SYMBOL"
+            "the payee must have bound a wallet to this zone; if it has bound several tokens of \
+             other banks, pay its wallet with --outside"
         }
         "mirror_token" => "goods must be tokens of the business zone itself",
         _ => return error,
@@ -236,8 +209,7 @@ pub fn pay(ctx: &Context, args: &PayArgs) -> CliResult {
     let goods = args.goods.iter().map(resolve).collect::<CliResult<Vec<_>>>()?;
     let signers = signers(&session, pair.mirror_user(payer), &goods)?;
     let request = OrderRequest::new(token.id, payer, payee, amount).max_fee(max_fee);
-    let payee_token = payee_token(args, &session, &mirror, financial.as_ref().ok())?;
-    let request = request.reference(&args.reference).goods(goods).payee_token(payee_token);
+    let request = request.reference(&args.reference).goods(goods);
     let sent = send_cosigned(ctx, &session, &signers, vec![request.clone().into()], &args.sign);
     let sent = sent.or_else(|error| {
         let may_repeat = error.code == "idempotency_conflict" && args.max_fee.is_none();

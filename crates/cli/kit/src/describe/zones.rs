@@ -84,16 +84,7 @@ pub(super) fn money_text(operation: &ZoneOperation, labels: &Labels<'_>) -> Stri
             "mirror token {origin} of {} as {symbol}, {decimals} decimals, in at most {wallets_max} wallets",
             labels.zone(client)
         ),
-        ZoneOperation::Order {
-            token,
-            payer,
-            payee,
-            amount,
-            max_fee,
-            ref reference,
-            ref goods,
-            payee_token,
-        } => {
+        ZoneOperation::Order { token, payer, payee, amount, max_fee, ref reference, ref goods } => {
             let origin = labels.origin(token);
             // The operation has the financial zone's ids, and this ledger's names are for mirrors.
             let user = |id: UserId| {
@@ -105,10 +96,9 @@ pub(super) fn money_text(operation: &ZoneOperation, labels: &Labels<'_>) -> Stri
                 Payee::User(id) => user(id),
                 Payee::Wallet(id) => format!("its wallet {id}, outside this zone"),
             };
-            let bank = payee_token.map(|it| format!(" in its token {it}")).unwrap_or_default();
             let goods = goods.iter().map(|leg| format!("; if it pays, {}", leg_text(leg, labels)));
             format!(
-                "order {} to pay {} from {} to {payee}{bank}, with a fee of at most {}{}{}",
+                "order {} to pay {} from {} to {payee}, with a fee of at most {}{}{}",
                 origin.as_ref().map_or_else(
                     || "the financial zone".to_owned(),
                     |it| format!("zone {}", it.name)

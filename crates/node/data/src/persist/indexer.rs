@@ -25,6 +25,7 @@ use kanjo_store::log::ReadError;
 use kanjo_types::Operation;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::{Entry, Row};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -118,9 +119,14 @@ pub fn add_index_entries<'a>(
             index_items.extend(index_keys::reference_entry(reference, record.position, operation));
         };
         if has_failed || rows.iter().any(|row| row.state().is_some()) {
+            let legs = entry.stored_postings.iter().filter(|it| it.is_interbank());
+            let crossed: BTreeSet<_> = legs.map(|it| it.operation).collect();
             for (index, operation) in (0..).zip(operations(&entry.raw)) {
                 terms.add_operation(&operation, has_failed);
-                if let (Operation::Transfer { reference, .. }, false) = (&operation, has_failed) {
+                if let Operation::Transfer { reference, .. } = &operation
+                    && !has_failed
+                    && !crossed.contains(&index)
+                {
                     add_posting(index, PostingKind::Payment, reference);
                 }
             }

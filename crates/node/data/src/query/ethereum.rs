@@ -101,6 +101,16 @@ fn logs_of(
     for call in calls(entry) {
         logs.extend(call.logs.iter().map(|log| (call.operation, (log.clone(), Some(call.from)))));
     }
+    // A facade logs a payment to another bank as a transfer of its own token. These logs then
+    // exchange that for the payee's, so that the logs of each token add up to its balances.
+    for it in postings.iter().filter(|it| matches!(it.item, Some(Item::Contract(_)))) {
+        let (from, to) = match (it.from, it.to) {
+            (Account::Interbank { .. }, to) => (Address::ZERO, holder(to)),
+            (_, Account::Interbank { wallet, .. }) => (address_of(wallet), Address::ZERO),
+            _ => continue,
+        };
+        logs.push((it.operation, (facade::transfer_log(it.token, from, to, it.amount), None)));
+    }
     logs.sort_by_key(|(operation, _)| *operation);
     logs.into_iter().map(|(_, log)| log).collect()
 }

@@ -45,12 +45,14 @@ fn sum(amounts: impl Iterator<Item = Amount>) -> Amount {
     Amount(amounts.fold(0, |sum: u128, amount| sum.saturating_add(amount.0)))
 }
 
-/// Returns the postings with which a transaction captured a hold.
+/// Returns the postings with which a transaction captured a hold. Of a payment between banks, that
+/// is the payee's leg, which can be refunded.
 fn captures(
     transaction: &StoredTransaction,
     id: PendingId,
 ) -> impl Iterator<Item = (u32, &Posting)> {
-    transaction.payments().filter(move |(_, it)| it.item == Some(Item::Pending(id)))
+    let is_capture = move |it: &Posting| it.item == Some(Item::Pending(id));
+    transaction.payments().filter(move |(_, it)| is_capture(it) && it.to.other_token().is_none())
 }
 
 /// Returns the steps that these versions of a hold made.

@@ -14,7 +14,7 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
-use kanjo_types::transaction::{CreateToken, InterbankTransfer};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, SignedAmount, TokenId};
 
 /// The payee's token, and the one in which wallets 0 and 3 settle. The payer's is `EUR`.
@@ -50,6 +50,7 @@ fn start(mode: SettlementMode) -> Scene {
         terms(OTHER, EUR, 3),
     ];
     submit_ok(&it.bank.admin, &sign_with(ledger, 0, &[3], operations));
+    it.run(PAYEE, [Operation::SetBank { wallet: ledger.wallets[PAYEE], tokens: vec![OTHER] }]);
     it.after = EventId::end_of_block(it.bank.node.height());
     it
 }
@@ -57,14 +58,7 @@ fn start(mode: SettlementMode) -> Scene {
 fn transfer(it: &Scene, amount: u128) -> Operation {
     let [from, to] = [PAYER, PAYEE].map(|user| it.bank.ledger.wallets[user]);
     let (amount, reference) = (Amount(amount), "invoice 7".to_owned());
-    Operation::InterbankTransfer(InterbankTransfer {
-        token: EUR,
-        from,
-        payee_token: OTHER,
-        to,
-        amount,
-        reference,
-    })
+    Operation::Transfer { token: EUR, from, to, amount, reference }
 }
 
 /// Pays 1,000, of which 100 are then refunded and 50 reversed. Returns the id of the payee's leg.

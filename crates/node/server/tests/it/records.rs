@@ -215,7 +215,7 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     tables.extend([Table::Revocations, Table::PaymentRequests]);
     // These are read in `books` and `interbank`.
     tables.extend([Table::Books, Table::Categories, Table::Classifications, Table::Accruals]);
-    tables.extend([Table::Closes, Table::InterbankAgreements]);
+    tables.extend([Table::Closes, Table::InterbankAgreements, Table::WalletBanks]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

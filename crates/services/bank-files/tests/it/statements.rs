@@ -310,7 +310,7 @@ fn each_kind_of_entry_has_its_code_and_one_with_another_bank_names_that_bank() {
     let statement = statement_of("JPY", 0, "", &postings);
     let known = OffLedger {
         holders: [(wallet, holder(Some("here"), &[]))].into(),
-        accounts_elsewhere: [((token, wallet), "there".to_owned())].into(),
+        payees: [(wallet, "there".to_owned())].into(),
         banks: [(token, "BJPY".to_owned())].into(),
         ..OffLedger::default()
     };

@@ -9,7 +9,7 @@ use kanjo_terminal::config::secret;
 use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::service::RunningTerminal;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
-use kanjo_types::transaction::{CreateToken, InterbankTransfer};
+use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, ResultCode, TokenId};
 use std::fs;
 use std::time::Duration;
@@ -66,14 +66,13 @@ impl Network {
     }
 
     fn pay(&self, payer: usize, payee: usize, amount: u128) -> ResultCode {
-        let transfer = Operation::InterbankTransfer(InterbankTransfer {
+        let transfer = Operation::Transfer {
             token: TOKENS[payer],
             from: self.wallets[payer],
-            payee_token: TOKENS[payee],
             to: self.wallets[payee],
             amount: Amount(amount),
             reference: String::new(),
-        });
+        };
         self.as_bank(payer, transfer)
     }
 

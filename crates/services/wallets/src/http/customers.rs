@@ -1,24 +1,25 @@
 //! Customers: create, list, show, update and close them; and their balances.
 
-use super::command::{Command, RequestBody};
+use super::command::{Command, RequestBody, Rights};
 use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
 use super::payee_names::Name;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
-use crate::parties::{Address, check_external_id, creation};
+use crate::parties::{Address, Party, check_external_id, creation};
 use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
 use kanjo_api::accounts::AccountQuery;
-use kanjo_api::{BalanceView, FreezeView, schema};
+use kanjo_api::{BalanceView, FreezeView, TokenRef, WalletView, schema};
 use kanjo_custody::Kind;
 use kanjo_http::extract::{Path, Query};
+use kanjo_types::interbank::BANKS_MAX;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Direction;
-use kanjo_types::{Operation, SignedAmount, UserId, WalletId};
+use kanjo_types::{Operation, SignedAmount, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,6 +80,32 @@ pub(super) struct CustomerDetails {
     customer: Customer,
     /// Whether the wallet is closed.
     closed: bool,
+    /// The symbols of the deposit tokens in which the customer is paid, also by other banks.
+    banks: Vec<String>,
+}
+
+/// The bank to name for a wallet.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewBank {
+    /// A customer's id or external id, or `treasury`. New customers get the treasury's bank.
+    #[schema(examples("treasury"))]
+    wallet: String,
+    /// The bank's token, or one for each currency. With none, the wallet's bank is again the one
+    /// whose token it has held.
+    #[schema(max_items = 8)]
+    tokens: Vec<TokenRef>,
+}
+
+impl RequestBody for NewBank {}
+
+/// The bank that a wallet has named.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct NamedBank {
+    /// The wallet.
+    wallet: Party,
+    /// The symbols of the bank's tokens.
+    tokens: Vec<String>,
 }
 
 /// A customer whose wallet has been closed.
@@ -158,8 +185,17 @@ impl Manager {
     pub(super) fn customer_details(&self, id: UserId) -> Result<CustomerDetails> {
         let label = self.client.user(id).map_err(problem::of_query)?.label;
         let customer = self.customer_view(id, label);
-        let wallet = self.client.wallet_page(customer.wallet, Default::default());
-        Ok(CustomerDetails { customer, closed: wallet.map_err(problem::of_query)?.closed })
+        let WalletView { closed, banks, .. } = self.wallet(customer.wallet)?;
+        Ok(CustomerDetails { customer, closed, banks: self.symbols(&banks)? })
+    }
+
+    /// Returns a wallet with its first page of balances.
+    pub(super) fn wallet(&self, wallet: WalletId) -> Result<WalletView> {
+        self.client.wallet_page(wallet, Default::default()).map_err(problem::of_query)
+    }
+
+    fn symbols(&self, tokens: &[TokenId]) -> Result<Vec<String>> {
+        tokens.iter().map(|token| Ok(self.token_of(*token)?.symbol)).collect()
     }
 
     /// Returns the present balances of a wallet.
@@ -182,7 +218,7 @@ impl Manager {
     }
 }
 
-/// Creates a customer with an empty wallet.
+/// Creates a customer with an empty wallet, at the bank of the treasury if that has one.
 #[utoipa::path(post, path = "/v1/customers", tag = "customers", operation_id = "create_customer",
     request_body = NewCustomer, responses((status = 200, description = "The customer.", body = Customer)))]
 pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
@@ -197,7 +233,9 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
         let key = manager.snapshot()?.settings.newest_key();
         let label = |target| request.label().on(target);
-        let operations = creation(manager.chain, key, number, label, committed.as_ref());
+        let mut banks = manager.wallet(manager.treasury)?.banks;
+        banks.truncate(BANKS_MAX);
+        let operations = creation(manager.chain, key, number, label, committed.as_ref(), banks);
         Ok(Plan::assessed(operations, Kind::Label, None))
     };
     let render = move |manager: &Manager, receipt: &Receipt| {
@@ -230,6 +268,28 @@ pub(super) async fn update(
     let render = |manager: &Manager, receipt: &Receipt| match receipt.body.operations.first() {
         Some(Operation::Label { target: LabelTarget::User(id), .. }) => {
             Ok(manager.customer_view(*id, Some(Label::of(&receipt.body))))
+        }
+        _ => Err(unexpected(receipt)),
+    };
+    command.run(plan, render).await
+}
+
+/// Names the bank of a customer or the treasury (scope `fund`). What the wallet is paid in another
+/// bank's token then arrives in that of its own, at par.
+#[utoipa::path(post, path = "/v1/bank", tag = "customers", operation_id = "set_bank",
+    request_body = NewBank, responses((status = 200, description = "The bank.", body = NamedBank)))]
+pub(super) async fn set_bank(command: Command<NewBank>) -> Result<Response> {
+    let plan = |manager: &Manager, rights: Rights, request: NewBank| {
+        rights.require_fund("wallet")?;
+        let party = manager.own_party(&request.wallet, "wallet")?;
+        let tokens = request.tokens.iter().take(BANKS_MAX + 1).map(|it| Ok(manager.token(it)?.id));
+        let tokens = tokens.collect::<Result<_>>().map_err(|it| it.field("tokens"))?;
+        let operation = Operation::SetBank { wallet: party.wallet, tokens };
+        Ok(Label::default().around(operation, party.customer))
+    };
+    let render = |manager: &Manager, receipt: &Receipt| match receipt.body.operations.last() {
+        Some(Operation::SetBank { wallet, tokens }) => {
+            Ok(NamedBank { wallet: manager.party_of(*wallet)?, tokens: manager.symbols(tokens)? })
         }
         _ => Err(unexpected(receipt)),
     };

@@ -75,17 +75,6 @@ fn payees(operation: &Operation) -> Vec<WalletId> {
 }
 
 impl Manager {
-    /// Returns whether operations pay between banks, whose limits and funds no client may probe.
-    fn crosses_banks(&self, operations: &[Operation]) -> Result<bool> {
-        match operations.iter().find(|it| it.can_be_labelled()) {
-            Some(Operation::InterbankTransfer(_)) => Ok(true),
-            Some(Operation::Refund(Refund { payment, .. })) => {
-                Ok(self.client.payment(*payment).map_err(problem::of_query)?.payer_token.is_some())
-            }
-            _ => Ok(false),
-        }
-    }
-
     /// Tries a plan of `client`. An error is one that the request itself would get.
     pub(super) fn dry_run(&self, client: &str, plan: Plan) -> Result<DryRun> {
         let Plan { operations, assessment } = plan;
@@ -95,13 +84,16 @@ impl Manager {
             .check(client, &limits, &assessment, &self.tokens_of(&assessment)?)
             .map_err(|error| problem::of_custody(error.into()))?;
         let payees = operations.iter().flat_map(payees).map(|wallet| self.party_of(wallet));
-        let is_complete = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external)
-            && !self.crosses_banks(&operations)?;
+        let are_own = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external);
         let request = DryRunRequest { author: self.user, operations };
-        let tried = match is_complete {
-            true => self.client.dry_run(&request),
-            false => self.client.restricted_dry_run(&request),
+        // No client may probe the limits and funds of the banks.
+        let crosses_banks = |it: &kanjo_api::dry_run::DryRun| {
+            it.movements.iter().any(|it| it.payee_token.is_some())
         };
+        let complete = are_own.then(|| self.client.dry_run(&request));
+        let complete = complete.filter(|it| !it.as_ref().is_ok_and(crosses_banks));
+        let is_complete = complete.is_some();
+        let tried = complete.unwrap_or_else(|| self.client.restricted_dry_run(&request));
         let tried = tried.map_err(|error| match error {
             // The field would be one of the transaction, not of the request.
             ClientError::Refused { status: 422, body } => {

@@ -166,6 +166,7 @@ pub(crate) fn router(
         .route("/v1/customers", post(customers::create).get(customers::list))
         .route("/v1/customers/{customer}", post(customers::update).get(customers::get))
         .route("/v1/customers/{customer}/close", post(customers::close))
+        .route("/v1/bank", post(customers::set_bank))
         .route("/v1/customers/{customer}/repay", post(repayments::create))
         .route("/v1/customers/{customer}/balances", get(customers::balances))
         .route("/v1/customers/{customer}/statement", get(statements::statement))
@@ -238,7 +239,7 @@ pub(crate) fn router(
     ),
     paths(
         customers::create, customers::list, customers::get, customers::update, customers::close,
-        customers::balances, repayments::create, statements::statement,
+        customers::set_bank, customers::balances, repayments::create, statements::statement,
         payee_names::set, payee_names::erase, payee_names::get,
         payments::top_up, payments::withdraw, payments::pay, payments::refund, payments::get,
         payments::find, splits::create, exchanges::create, statements::outcome,

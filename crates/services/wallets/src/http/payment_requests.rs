@@ -51,6 +51,9 @@ labelled_request! {
         /// The payer: a customer's id or external id, or `treasury` (scope `fund`).
         #[schema(examples("alice"))]
         from: String,
+        /// The token to pay in, which must be the request's or another bank's at par. By default it
+        /// is the request's, or that of the payer's bank if the payer has never held it.
+        token: Option<TokenRef>,
     }
 }
 
@@ -169,6 +172,12 @@ pub(super) async fn pay(
         let payer = manager.own_party(&body.from, "from")?;
         rights.require_route(&payer, "from", &payee, "id")?;
         let PaymentRequestRecord { id: request, token, to, amount, .. } = *record;
+        let token = match &body.token {
+            Some(token) => manager.token(token)?.id,
+            None => {
+                manager.wallet(payer.wallet)?.token_to_pay(token, manager.token_of(token)?.decimals)
+            }
+        };
         let payment =
             Operation::PayRequest(PayRequest { request, token, from: payer.wallet, to, amount });
         let operations = body.label().around(payment, payer.customer);

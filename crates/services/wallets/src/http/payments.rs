@@ -26,7 +26,7 @@ use kanjo_types::journal::{PostingKind, Side};
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
 use kanjo_types::record::{Record, RowKey};
-use kanjo_types::transaction::{InterbankTransfer, Refund};
+use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -46,8 +46,6 @@ labelled_request! {
         to: String,
         /// The token.
         token: TokenRef,
-        /// The token of the payee's bank, if that is another one. The payee gets it at par.
-        payee_token: Option<TokenRef>,
         /// The amount. If the token has a fee, the payer pays that on top.
         amount: Decimal,
         /// A reference of at most 64 bytes, which both sides see.
@@ -200,7 +198,9 @@ impl Manager {
         let operation = receipt.body.operations.iter().find(|it| it.can_be_labelled());
         let none = String::new();
         let (kind, token, amount, sides, reference) = match operation.cloned() {
-            Some(Op::Transfer { token, from, to, amount, reference }) => {
+            Some(Op::Transfer { token, from, to, amount, reference })
+                if !self.may_have_crossed(token, receipt.height)? =>
+            {
                 (Kind::Payment, token, amount, [Some(from), Some(to)], reference)
             }
             Some(Op::Issue { token, to, amount }) => {
@@ -209,9 +209,7 @@ impl Manager {
             Some(Op::Redeem { token, from, amount }) => {
                 (Kind::Redeem, token, amount, [Some(from), None], none)
             }
-            Some(
-                Op::Post { .. } | Op::Refund(_) | Op::PayRequest(_) | Op::InterbankTransfer(_),
-            ) => {
+            Some(Op::Post { .. } | Op::Refund(_) | Op::PayRequest(_) | Op::Transfer { .. }) => {
                 // Only the journal has the label that these inherit, and the legs between banks.
                 let found = self.payments_in(receipt.id, |_| true)?.pop();
                 return found.map(|(payment, _)| payment).ok_or_else(|| unexpected(receipt));
@@ -431,7 +429,8 @@ impl Manager {
     }
 }
 
-/// Pays from a customer or the treasury to any wallet, with `payee_token` also at another bank.
+/// Pays from a customer or the treasury to any wallet. A payee at another bank gets that bank's
+/// token, at par.
 #[utoipa::path(post, path = "/v1/payments", tag = "payments", operation_id = "create_payment",
     request_body = NewPayment, responses((status = 200, description = "The payment.", body = Payment)))]
 pub(super) async fn pay(command: Command<NewPayment>) -> Result<Response> {
@@ -459,23 +458,7 @@ pub(super) fn plan_payment(
         );
         return Err(ApiError::bad_request(detail, "reference"));
     }
-    let payee_token = request.payee_token.as_ref().map(|it| manager.token(it)).transpose();
-    let operation = match payee_token
-        .map_err(|it| it.field("payee_token"))?
-        .map(|it| it.id)
-        .filter(|it| *it != token)
-    {
-        Some(payee_token) => Operation::InterbankTransfer(InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            reference,
-        }),
-        None => Operation::Transfer { token, from, to, amount, reference },
-    };
-    Ok(label.around(operation, payer.customer))
+    Ok(label.around(Operation::Transfer { token, from, to, amount, reference }, payer.customer))
 }
 
 /// Puts money into a customer's wallet. The manager issues it if it holds the token's issuer role,

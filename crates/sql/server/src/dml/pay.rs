@@ -1,5 +1,5 @@
 //! Payments: `SELECT kanjo.pay(from, to, token, amount, …) [FROM …]`. The money moves at
-//! commit, atomically with the transaction's row changes. `kanjo.pay_dated`, `kanjo.pay_interbank`
+//! commit, atomically with the transaction's row changes. `kanjo.pay_dated`
 //! and the [functions of zones](super::zones) follow the same rules.
 //!
 //! # Invariants
@@ -18,15 +18,13 @@ use kanjo_sql_types::function::{Body, Call, Function, ScalarFn};
 use kanjo_sql_types::{Datum, Type};
 use kanjo_types::idempotency::{IDEMPOTENCY_KEY_BYTES_MAX, is_valid_key};
 use kanjo_types::record::TokenRecord;
-use kanjo_types::transaction::InterbankTransfer;
-use kanjo_types::{Amount, Date, Operation, TokenId, UserId};
+use kanjo_types::{Amount, Date, Operation, UserId};
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::LazyLock;
 
 const PAY: &str = "kanjo.pay";
 const PAY_DATED: &str = "kanjo.pay_dated";
-const PAY_INTERBANK: &str = "kanjo.pay_interbank";
 
 /// The name of the last parameter of the functions that move an amount.
 pub(super) const KEY: &str = "idempotency_key";
@@ -41,8 +39,6 @@ static ADDING: LazyLock<Vec<Function>> = LazyLock::new(|| {
         let plain = &["from_wallet", "to_wallet", "token", "amount", "reference", KEY];
         let dated =
             &["from_wallet", "to_wallet", "token", "amount", "value_date", "reference", KEY];
-        let other =
-            &["from_wallet", "to_wallet", "token", "amount", "payee_token", "reference", KEY];
         [
             define(PAY, plain, &[text, text, token, amount, text, text], pay),
             define(
@@ -50,12 +46,6 @@ static ADDING: LazyLock<Vec<Function>> = LazyLock::new(|| {
                 dated,
                 &[text, text, token, amount, Type::DATE, text, text],
                 pay_dated,
-            ),
-            define(
-                PAY_INTERBANK,
-                other,
-                &[text, text, token, amount, token, text, text],
-                pay_interbank,
             ),
         ]
         .map(|function| function.with_defaults(&["", NO_KEY]))
@@ -272,39 +262,19 @@ impl<'a> Arguments<'a> {
 
 /// Adds the payment whose wallets, token and amount are the first four arguments, and whose
 /// reference and idempotency key are the last two.
-fn add_payment(
-    arguments: &Arguments<'_>,
-    payee_token: Option<TokenId>,
-    value_date: Option<Date>,
-) -> Result<Datum> {
+fn add_payment(arguments: &Arguments<'_>, value_date: Option<Date>) -> Result<Datum> {
     let (from, to) = (arguments.id(0, "wallet")?, arguments.id(1, "wallet")?);
     let (call, token) = (arguments.call, arguments.token(2)?);
     let (amount, token) = (arguments.amount(3, &token)?, token.id);
     let reference = call.optional(call.args.len() - 2, Call::text)?.unwrap_or_default().to_owned();
-    let operation = match payee_token {
-        Some(payee_token) => Operation::InterbankTransfer(InterbankTransfer {
-            token,
-            from,
-            payee_token,
-            to,
-            amount,
-            reference,
-        }),
-        None => Operation::Transfer { token, from, to, amount, reference },
-    };
     arguments.use_key()?;
-    arguments.add_dated(operation, value_date)
+    arguments.add_dated(Operation::Transfer { token, from, to, amount, reference }, value_date)
 }
 
 fn pay(call: &Call<'_>) -> Result<Datum> {
-    add_payment(&Arguments::of(PAY, call, 4)?, None, None)
+    add_payment(&Arguments::of(PAY, call, 4)?, None)
 }
 
 fn pay_dated(call: &Call<'_>) -> Result<Datum> {
-    add_payment(&Arguments::of(PAY_DATED, call, 5)?, None, Some(ledger_date(call.date(4)?)?))
-}
-
-fn pay_interbank(call: &Call<'_>) -> Result<Datum> {
-    let arguments = Arguments::of(PAY_INTERBANK, call, 5)?;
-    add_payment(&arguments, Some(arguments.token(4)?.id), None)
+    add_payment(&Arguments::of(PAY_DATED, call, 5)?, Some(ledger_date(call.date(4)?)?))
 }

@@ -37,7 +37,7 @@ pub(super) fn functions() -> Vec<Function> {
     ];
     const _: () = assert!(MIRROR_WALLETS_DEFAULT == 1_000_000);
     for token in [T::TEXT, T::INT8] {
-        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC, T::INT8, T::TEXT];
+        let order = [T::TEXT, token, T::NUMERIC, T::TEXT, T::NUMERIC, T::TEXT];
         let (moving, names) =
             ([T::TEXT, token, T::NUMERIC, T::TEXT], &["zone", "token", "amount", KEY]);
         all.extend([
@@ -48,13 +48,8 @@ pub(super) fn functions() -> Vec<Function> {
             define(CHARGE, names, &moving, charge).with_defaults(&[NO_KEY]),
             define(RECALL, &["zone", "token"], &[T::TEXT, token], recall),
             define(RECALL, names, &moving, recall).with_defaults(&[NO_KEY]),
-            define(
-                ORDER,
-                &["payee", "token", "amount", "reference", "max_fee", "payee_token", KEY],
-                &order,
-                pay,
-            )
-            .with_defaults(&["", "0", "0", NO_KEY]),
+            define(ORDER, &["payee", "token", "amount", "reference", "max_fee", KEY], &order, pay)
+                .with_defaults(&["", "0", NO_KEY]),
         ]);
     }
     all
@@ -195,8 +190,6 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
         Some(fee) if fee.to_scaled(0) != Some(0) => arguments.amount(4, &token)?,
         _ => Amount::ZERO,
     };
-    // No token has the number 0.
-    let payee_token = if call.is_null(5) { 0 } else { arguments.number(5)? };
     arguments.use_key()?;
     arguments.add_zone(ZoneOperation::Order {
         token: token.id,
@@ -206,7 +199,6 @@ fn pay(call: &Call<'_>) -> Result<Datum> {
         max_fee,
         reference: call.optional(3, Call::text)?.unwrap_or_default().to_owned(),
         goods: Vec::new(),
-        payee_token: (payee_token > 0).then_some(TokenId(payee_token)),
     })
 }
 

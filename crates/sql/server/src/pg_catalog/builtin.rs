@@ -119,4 +119,5 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
             ("wallet", "wallets"),
         ],
     ),
+    builtin("wallet_banks", &["wallet"], &[("wallet", "wallets")]),
 ];

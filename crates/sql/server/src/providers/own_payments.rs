@@ -24,7 +24,7 @@ use kanjo_types::{Amount, Hash, Operation};
 use std::sync::Arc;
 
 /// Tables that no transfer writes to, within a bank or to another.
-const UNAFFECTED: [Table; 12] = [
+const UNAFFECTED: [Table; 13] = [
     Table::Users,
     Table::Wallets,
     Table::Authorities,
@@ -32,6 +32,7 @@ const UNAFFECTED: [Table; 12] = [
     Table::Freezes,
     Table::Suspensions,
     Table::Closures,
+    Table::WalletBanks,
     Table::Attributes,
     Table::Labels,
     Table::ExternalIds,
@@ -45,12 +46,7 @@ const KEY_COLUMNS: usize = 2;
 
 fn has_only_transfers(scope: &Scope) -> bool {
     scope.writes.operations().all(|operation| {
-        matches!(
-            operation,
-            Operation::Transfer { .. }
-                | Operation::InterbankTransfer(_)
-                | Operation::ValueDate { .. }
-        )
+        matches!(operation, Operation::Transfer { .. } | Operation::ValueDate { .. })
     })
 }
 

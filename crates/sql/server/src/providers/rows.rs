@@ -190,6 +190,7 @@ pub(crate) fn tables() -> Vec<RowTable> {
         labels::external_ids(),
         labels::refunds(),
         labels::closures(),
+        labels::wallet_banks(),
     ];
     others
         .into_iter()

@@ -576,15 +576,18 @@ async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
             terms(TokenId(2), GBP, second),
         ],
     );
+    history.run(CAROL, [Operation::SetBank { wallet: carol, tokens: vec![TokenId(2)] }]);
     let sql = history.node.connect("bob").await;
-    let pay =
-        |other| format!("SELECT kanjo.pay_interbank('{bob}', '{carol}', 'GBP', 5, '{other}')");
-    assert_eq!(one(&sql, &pay("EUR")).await, "1");
-    assert_eq!(code(&sql, &pay("EUR")).await, ResultCode::InterbankLimit.sqlstate());
-    assert_eq!(code(&sql, &pay("GBP")).await, "22023");
+    let pay = format!("SELECT kanjo.pay('{bob}', '{carol}', 'GBP', 5)");
+    assert_eq!(one(&sql, &pay).await, "1");
+    assert_eq!(code(&sql, &pay).await, ResultCode::InterbankLimit.sqlstate());
+    assert_eq!(
+        lines(&sql, "SELECT wallet, tokens FROM wallet_banks").await,
+        [format!("{carol}|[2]")]
+    );
     let payments = "SELECT status, from_wallet, to_wallet, token, payer_token, payee_token, fee
         FROM payment_statuses";
-    let expected = [format!("paid|{bob}|{carol}|2|3||1"), format!("failed|{bob}|{carol}|3||2|0")];
+    let expected = [format!("paid|{bob}|{carol}|2|3||1"), format!("failed|{bob}|{carol}|3|||0")];
     assert_eq!(lines(&sql, payments).await, expected);
     let by_wallets = format!("{payments} WHERE from_wallet = '{bob}' AND to_wallet = '{carol}'");
     assert_eq!(lines(&sql, &by_wallets).await, expected);

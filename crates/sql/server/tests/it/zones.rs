@@ -147,15 +147,6 @@ async fn money_is_charged_paid_returned_and_recalled() {
     assert_eq!(lines(&bob, results).await, ["ok", "ok", "insufficient_funds"]);
     let kinds = "SELECT DISTINCT kind FROM journal WHERE height > 0 ORDER BY kind";
     assert_eq!(lines(&bob, kinds).await, ["charge", "order", "recall"]);
-    let elsewhere = format!("SELECT kanjo.pay_in_zone('{carol}', 'JPY', 1, payee_token => 2)");
-    assert_eq!(code(&mirror, &elsewhere).await, state(ResultCode::PayeeNotBound));
-    one(
-        &business.connect("mirror_carol").await,
-        &format!("SELECT kanjo.pay_in_zone('{wallet}', 'JPY', 1, payee_token => 2)"),
-    )
-    .await;
-    let refused = "SELECT payee_token, result FROM zone_orders WHERE amount = 1";
-    wait_for(&bob, refused, &["2|no_interbank_agreement"]).await;
     let client = one(&bob, "SELECT id FROM zone_clients").await;
     let by_key = format!(
         "SELECT put_in, taken_out FROM zone_bindings

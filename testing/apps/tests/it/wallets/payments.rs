@@ -330,7 +330,13 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
         let terms = format!("--limit 500 --mode netting --settlement-token RJPY --wallet {wallet}");
         kanjo(&dev, &format!("interbank agree {tokens} {terms}"));
     }
-    let to = |payee: Value, amount: &str| json!({ "from": "alice", "to": payee, "token": "JPY", "payee_token": "BJPY", "amount": amount });
+    let to = |payee: Value, amount: &str| json!({ "from": "alice", "to": payee, "token": "JPY", "amount": amount });
+    kanjo(&dev, "wallet bank bob BJPY");
+    let named = app.post("bank", "", json!({ "wallet": "shop", "tokens": ["BJPY"] })).ok();
+    assert_eq!(
+        (&named["tokens"], &app.get("customers/shop").ok()["banks"]),
+        (&json!(["BJPY"]), &json!(["BJPY"]))
+    );
     let tried = app.post("dry-runs/payments", "", to(json!("shop"), "600")).ok();
     assert_includes(&tried, &json!({ "result": "ok", "is_complete": false }));
     assert_eq!(each(&tried["movements"], "payee_token"), json!(["BJPY"]));
@@ -366,4 +372,15 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     assert_includes(&now, &json!({ "status": "partly_refunded", "refunded": "80" }));
     assert_eq!(app.balance("alice"), "680");
     recorder.assert_repeats_get_the_first_responses();
+
+    app.post("bank", "", json!({ "wallet": "treasury", "tokens": ["BJPY"] })).ok();
+    app.post("customers", "", json!({ "external_id": "newcomer" })).ok();
+    let asked = json!({ "to": "newcomer", "token": "BJPY", "amount": "7" });
+    let invoice = app.post("payment-requests", "", asked).ok();
+    let path = format!("payment-requests/{}/pay", invoice["id"].as_str().unwrap());
+    let paid = app.post(&path, "", json!({ "from": "alice" })).ok();
+    assert_includes(&paid, &json!({ "token": "BJPY", "payer_token": "JPY", "amount": "7" }));
+    app.post("customers", "", json!({ "external_id": "saver" })).ok();
+    let first = app.post("payments", "", to(json!("saver"), "3")).ok();
+    assert_includes(&first, &json!({ "token": "BJPY", "payer_token": "JPY" }));
 }

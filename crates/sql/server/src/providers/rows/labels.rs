@@ -83,6 +83,19 @@ pub(super) fn refunds() -> RowTable {
     }
 }
 
+pub(super) fn wallet_banks() -> RowTable {
+    let columns = vec![
+        column("wallet", Kind::Text, of!(WalletBank, it => Value::text(it.wallet))),
+        column("tokens", Kind::Text, of!(WalletBank, it => Value::json(&it.tokens))),
+    ];
+    RowTable {
+        name: "wallet_banks",
+        table: Table::WalletBanks,
+        key: &[KeyPart { column: "wallet", encoding: KeyEncoding::Wallet }],
+        columns: with_links(columns, false),
+    }
+}
+
 pub(super) fn closures() -> RowTable {
     let columns = vec![
         column("wallet", Kind::Text, of!(Closure, it => Value::text(it.wallet))),

@@ -12,7 +12,6 @@ use crate::session::backend::Backend;
 use crate::session::transaction::conflicts::is_redefined;
 use kanjo_sql_engine::catalog::{self as engine, LockWait, Privilege, QualifiedName, RowLock};
 use kanjo_types::relation::RelationRecord;
-use kanjo_types::transaction::InterbankTransfer;
 use kanjo_types::{Operation, RelationId};
 use std::collections::BTreeSet;
 
@@ -118,20 +117,8 @@ impl Session {
         let payer = if transaction.reads.lock().reads_ledger() { Mode::Exclusive } else { shared };
         let mut locks = BTreeSet::new();
         for operation in transaction.writes.operations() {
-            let sides = match *operation {
-                Operation::Transfer { token, from, to, .. } => {
-                    [(from, token, payer), (to, token, shared)]
-                }
-                Operation::InterbankTransfer(InterbankTransfer {
-                    token,
-                    from,
-                    payee_token,
-                    to,
-                    ..
-                }) => [(from, token, payer), (to, payee_token, shared)],
-                _ => continue,
-            };
-            for (wallet, token, mode) in sides {
+            let Operation::Transfer { token, from, to, .. } = *operation else { continue };
+            for (wallet, mode) in [(from, payer), (to, shared)] {
                 locks.insert(Key::Wallet(user, wallet, None).with(shared));
                 locks.insert(Key::Wallet(user, wallet, Some(token)).with(mode));
             }
