@@ -95,7 +95,7 @@ export class Account extends PlainShortcuts {
   }
 
   /** Pays. The receipt's `id` identifies the payment for a refund. */
-  pay({ idempotencyKey, signal, ...payment }: Submit<args.Transfer>): Promise<Receipt> {
+  pay({ idempotencyKey, signal, ...payment }: Submit<args.Pay>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).pay(payment).submit();
   }
 
@@ -209,6 +209,11 @@ export class Account extends PlainShortcuts {
   /** Sets a bank's terms for payments to and from another. */
   setInterbankTerms({ idempotencyKey, signal, ...rest }: Submit<args.SetInterbankTerms>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).setInterbankTerms(rest).submit();
+  }
+
+  /** Names a wallet's bank, so that what it is paid in another bank's token arrives in that of its own. */
+  setBank({ idempotencyKey, signal, ...rest }: Submit<args.SetBank>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).setBank(rest).submit();
   }
 }
 

@@ -69,11 +69,6 @@ export interface Leg {
 
 export interface Pay extends Leg, Label {}
 
-export interface Transfer extends Pay {
-  /** The token of the payee's bank, in which it is paid at par. Default: `token`. */
-  payeeToken?: TokenInput;
-}
-
 export interface CapFee extends Pick<Leg, "from" | "amount" | "token"> {
   /** The highest fee for paying or holding `amount`. */
   maxFee: AmountInput;
@@ -181,6 +176,13 @@ export interface SetInterbankTerms {
   wallet?: WalletId;
   /** If false, no payment passes in either direction. Default: true. */
   enabled?: boolean;
+}
+
+export interface SetBank {
+  /** The bank's token, or one for each currency. */
+  tokens: readonly TokenInput[];
+  /** Default: the account's wallet. */
+  wallet?: WalletId;
 }
 
 export interface SetGuardians {

@@ -134,15 +134,15 @@ export class TransactionBuilder extends PlainBuilder {
     });
   }
 
-  /** Pays. With a `payeeToken`, it pays a customer of another bank. */
-  pay({ from = this.author.wallet, to, amount, token, payeeToken, reference, ...label }: args.Transfer): this {
-    return this.labelled(label, async () => {
-      const payment = { from, to, reference, ...(await this.money(token, amount)) };
-      const payee_token = payeeToken === undefined ? payment.token : await this.tokenNumber(payeeToken);
-      return payee_token === payment.token
-        ? { type: "transfer", ...payment }
-        : { type: "interbank_transfer", payee_token, ...payment };
-    });
+  /** Pays. A payee at another bank gets that bank's token, at par. */
+  pay({ from = this.author.wallet, to, amount, token, reference, ...label }: args.Pay): this {
+    return this.labelled(label, async () => ({
+      type: "transfer",
+      from,
+      to,
+      reference,
+      ...(await this.money(token, amount)),
+    }));
   }
 
   /** Pays several wallets at once. Each part is a payment with its own id and fee, and all share the label. */
@@ -348,6 +348,14 @@ export class TransactionBuilder extends PlainBuilder {
       const [own, settlement_token] = [await this.money(token, limit), await this.tokenNumber(settlementToken)];
       const terms = { enabled, limit_minor: own.amount_minor, settlement_token, wallet, mode };
       return { type: "set_interbank_terms", token: own.token, other: await this.tokenNumber(other), terms };
+    });
+  }
+
+  /** Names a wallet's bank, so that what it is paid in another bank's token arrives in that of its own. */
+  setBank({ tokens, wallet = this.author.wallet, ...rest }: args.SetBank): this {
+    return this.strict(rest, async () => {
+      if (!Array.isArray(tokens)) throw new InvalidArgumentError("tokens", "expected an array");
+      return { type: "set_bank", wallet, tokens: await Promise.all(tokens.map((it) => this.tokenNumber(it))) };
     });
   }
 

@@ -38,11 +38,6 @@ export interface ZonePayment extends Cosigned {
   amount: AmountInput;
   /** The mirror token. */
   token: TokenInput;
-  /**
-   * The token of the payee's bank, in the financial zone. Default: the payer's, unless the payee is
-   * a user who has bound just one token, and not that one.
-   */
-  payeeToken?: TokenInput;
   /** The greatest fee that the payer accepts. Default: the fee that the financial zone quotes. */
   maxFee?: AmountInput;
   reference?: string;
@@ -277,7 +272,7 @@ export class Zone {
 
   async #sign(
     payer: Account,
-    { to, amount, token, payeeToken, maxFee, reference, goods = [], signedBy = [], ...options }: ZonePayment,
+    { to, amount, token, maxFee, reference, goods = [], signedBy = [], ...options }: ZonePayment,
   ) {
     const { signal } = options;
     const local = (account: Account) => (account.chain === this.business.chain ? account : this.mirror(account));
@@ -299,8 +294,7 @@ export class Zone {
       reference,
       goods: reserved,
     };
-    const payee_token = payeeToken === undefined ? null : (await this.financial.token(payeeToken, { signal })).id;
-    return transaction.add({ type: "zone", operation: { type: "order", ...order, payee_token } }).sign();
+    return transaction.add({ type: "zone", operation: { type: "order", ...order } }).sign();
   }
 
   /** The quote is unproven. A false one cannot change the fee, which the ledger's policy sets. */

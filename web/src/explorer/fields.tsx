@@ -34,7 +34,7 @@ const TERMS = names(
   table target type`,
 );
 const TRANSACTIONS = names(`original transaction_id`);
-const TOKENS = names(`guests other payee_token settlement_token token`);
+const TOKENS = names(`guests other payee_token settlement_token token tokens`);
 const ITEMS_SHOWN = 20;
 const DIGITS_SHOWN = 200;
 /** The longest timeout of a transfer. In a record, the field of the same name is a time. */

@@ -17,6 +17,7 @@ import {
   DUPLICATE_DAYS,
   findDuplicate,
   type Invoice,
+  moneyToPay,
   readInvoice,
   readOpenRequest,
   readRecentPayees,
@@ -44,7 +45,8 @@ interface Quote {
 
 async function quote(kanjo: Kanjo, from: ledger.WalletId, { to, signed }: Invoice, terms: Terms): Promise<Quote> {
   if (from === to) throw new KanjoError("same_wallet", "This is your own wallet.");
-  const [amount, { reference }] = [await parseAmount(kanjo, terms), terms];
+  const [asked, { reference }] = [await parseAmount(kanjo, terms), terms];
+  const amount = signed ? await moneyToPay(kanjo, from, asked) : asked;
   const [fee, duplicate] = await Promise.all([
     kanjo.proveFee(from, amount),
     findDuplicate(kanjo, from, { to, amount, reference }),

@@ -58,6 +58,17 @@ export async function readInvoice(kanjo: Kanjo, { request, ...link }: Links["pay
   return { ...terms, amount: `${token.units(signed.amount_minor)}`, name: link.name, signed };
 }
 
+/**
+ * Returns the money with which a wallet pays a request for `asked`: that, or as much of its own
+ * bank's token if it has never held the request's. The ledger refuses unless the two are at par.
+ */
+export async function moneyToPay(kanjo: Kanjo, wallet: ledger.WalletId, asked: Money): Promise<Money> {
+  const { balances, banks } = await kanjo.wallet(wallet);
+  if (balances.some((it) => it.token === asked.token.id)) return asked;
+  const own = balances.find((it) => banks.includes(it.token) && it.decimals === asked.token.decimals);
+  return own ? (await kanjo.token(own.token)).units(asked.units) : asked;
+}
+
 /** A registered name, or why there is none. `failed` means that the node did not answer. */
 export type Registration = { status: "attested"; name: string } | { status: "unregistered" | "unavailable" | "failed" };
 
@@ -91,10 +102,8 @@ export async function readRecentPayees(kanjo: Kanjo, wallet: ledger.WalletId, op
   const payees = new Set<ledger.WalletId>();
   let read = 0;
   try {
-    for await (const { from, to, kind, payer_token, payee_token } of kanjo.payments({ wallet, ...options })) {
-      // The wallet would pay a customer of another bank in the wrong token.
-      const isWithinBank = payer_token === null && payee_token === null;
-      if (from === wallet && isWithinBank && (kind === "payment" || kind === "split")) payees.add(to);
+    for await (const { from, to, kind } of kanjo.payments({ wallet, ...options })) {
+      if (from === wallet && (kind === "payment" || kind === "split")) payees.add(to);
       if (payees.size === RECENT_PAYEES_MAX || ++read === RECENT_PAYMENTS_READ) break;
     }
   } catch (error) {

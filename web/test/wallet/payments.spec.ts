@@ -300,7 +300,7 @@ test("the passbook shows a payment from another bank with a proven receipt, and 
     .issue({ to: alice.wallet, amount: "50", token: "AJPY" })
     .submit();
   await bank.issue({ to: shop.wallet, amount: "700", token: "BJPY" });
-  await shop.pay({ to: alice.wallet, amount: "700", token: "BJPY", payeeToken: "AJPY" });
+  await shop.pay({ to: alice.wallet, amount: "700", token: "BJPY" });
 
   await alice.open(`/passbook/${(await kanjo.token("AJPY")).id}`);
   await expect(alice.page.locator(".rows > li")).toHaveText([/Other bank: BJPY.*\+700 AJPY/, /Value date 2024-02-29/]);

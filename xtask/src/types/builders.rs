@@ -26,10 +26,10 @@ const HAND_WRITTEN: &[&str] = &[
     "split",
     "import_entries",
     "set_interbank_terms",
+    "set_bank",
     "pay_interest",
-    // `pay` chooses between them.
+    // Its builder is `pay`.
     "transfer",
-    "interbank_transfer",
     // They read the ledger.
     "increase_hold",
     "decrease_hold",

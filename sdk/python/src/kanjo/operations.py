@@ -149,29 +149,18 @@ class Operations(ABC, Generic[R]):
         to: t.WalletId,
         amount: Amount,
         token: TokenRef,
-        payee_token: TokenRef | None = None,
         from_: t.WalletId | None = None,
         reference: str = "",
         **options: Unpack[LabelOptions],
     ) -> R:
         """Transfers money. The payer pays any fee on top.
 
-        With a `payee_token`, it pays a customer of another bank at par, in that bank's token.
+        A payee at another bank gets that bank's token, at par.
         """
         (token, units), from_ = self._units(amount, token), self._payer(from_)
-        other = token if payee_token is None else self.kanjo.token(payee_token).id
-        operation: t.Operation = t.OperationTransfer(
+        operation = t.OperationTransfer(
             token=token, from_=from_, to=to, amount_minor=units, reference=reference
         )
-        if other != token:
-            operation = t.OperationInterbankTransfer(
-                token=token,
-                from_=from_,
-                payee_token=other,
-                to=to,
-                amount_minor=units,
-                reference=reference,
-            )
         return self.add(operation, **options)
 
     def split(
@@ -424,6 +413,22 @@ class Operations(ABC, Generic[R]):
             token=token, other=self.kanjo.token(other).id, terms=terms
         )
         return self.add(operation, **options)
+
+    def set_bank(
+        self,
+        *,
+        tokens: Sequence[TokenRef],
+        wallet: t.WalletId | None = None,
+        **options: Unpack[Options],
+    ) -> R:
+        """Names the bank of `wallet` by its token, or by one for each currency.
+
+        What the wallet is paid in another bank's token then arrives in that of its own.
+        """
+        if isinstance(tokens, str):
+            raise InvalidArgumentError("tokens must be a list, such as ['BJPY']")
+        numbers = tuple(self.kanjo.token(token).id for token in tokens)
+        return self.add(t.OperationSetBank(wallet=self._payer(wallet), tokens=numbers), **options)
 
     def _payer(self, wallet: t.WalletId | None) -> t.WalletId:
         return self.wallet if wallet is None else wallet

@@ -37,9 +37,6 @@ class CosignedOptions(Options, total=False):
 class OrderOptions(CosignedOptions, total=False):
     """What a payment in a business zone accepts."""
 
-    #: The token of the payee's bank, in the financial zone. By default it is the payer's, unless
-    #: the payee is a user who has bound just one token, and not that one.
-    payee_token: TokenRef
     #: The greatest fee that the payer accepts. By default, the one that the financial zone quotes.
     max_fee: Amount
     reference: str
@@ -334,7 +331,6 @@ class Zone:
     ) -> Transaction:
         mirror, unit = self.mirror(payer), self.business.token(token)
         units, max_fee = unit.to_units(amount), options.pop("max_fee", None)
-        payee_token = options.pop("payee_token", None)
         operation = t.ZoneOperationOrder(
             token=unit.id,
             payer=payer.user,
@@ -345,7 +341,6 @@ class Zone:
             else unit.to_units(max_fee),
             reference=options.pop("reference", ""),
             goods=tuple(map(mirror._leg, options.pop("goods", ()))),
-            payee_token=None if payee_token is None else self.financial.token(payee_token).id,
         )
         options["signed_by"] = [
             it if it.kanjo.chain == self.business.chain else self.mirror(it)

@@ -21,7 +21,6 @@ public final class OrderBuilder {
   private String reference = "";
   private String idempotencyKey;
   private BigInteger maxFee;
-  private Long payeeToken;
 
   OrderBuilder(Zone zone, Account payer, Payee payee, Money amount) {
     this.zone = zone;
@@ -46,17 +45,6 @@ public final class OrderBuilder {
   public OrderBuilder maxFee(Money fee) {
     InvalidArgumentException.check(fee.token().equals(amount.token()), "the fee must be in " + amount.token().symbol());
     maxFee = fee.units();
-    return this;
-  }
-
-  /**
-   * Sets the token of the payee's bank, in the financial zone. By default it is the payer's, unless
-   * the payee is a user who has bound just one token, and not that one.
-   */
-  public OrderBuilder payeeToken(Token token) {
-    InvalidArgumentException.check(zone.financial().token(token.id()).equals(token),
-        "get the token " + token.symbol() + " from the financial zone's client");
-    payeeToken = token.id();
     return this;
   }
 
@@ -112,8 +100,7 @@ public final class OrderBuilder {
     TransactionBuilder transaction = zone.mirror(payer).transaction(idempotencyKey);
     sellers.forEach(transaction::signedBy);
     BigInteger fee = maxFee != null ? maxFee : zone.quoteFee(amount);
-    var order = new ZoneOperation.Order(amount.token().id(), payer.user(), payee, amount.units(), fee, reference, List.copyOf(goods),
-        payeeToken);
+    var order = new ZoneOperation.Order(amount.token().id(), payer.user(), payee, amount.units(), fee, reference, List.copyOf(goods));
     return transaction.add(new Operation.Zone(order)).sign();
   }
 

@@ -121,13 +121,6 @@ public final class TransactionBuilder extends PlainOperations {
     return add(new Operation.Transfer(amount.token().id(), from, to, amount.units(), reference));
   }
 
-  /** Pays a customer of the bank that issues {@code payeeToken}, at par and in that token. */
-  public TransactionBuilder pay(WalletId to, Token payeeToken, Money amount, String reference) {
-    return payeeToken.equals(amount.token())
-        ? pay(to, amount, reference)
-        : add(new Operation.InterbankTransfer(amount.token().id(), from, payeeToken.id(), to, amount.units(), reference));
-  }
-
   /**
    * Pays several wallets at once. Each part is a payment with its own id and fee, and all share the
    * reference and the label. {@code total} excludes the fees.
@@ -334,6 +327,14 @@ public final class TransactionBuilder extends PlainOperations {
   public TransactionBuilder setInterbankTerms(Token other, Money limit, Token settlementToken, SettlementMode mode, boolean enabled) {
     var terms = new InterbankTerms(enabled, limit.units(), settlementToken.id(), from, mode);
     return add(new Operation.SetInterbankTerms(limit.token().id(), other.id(), terms));
+  }
+
+  /**
+   * Names the bank of the paying wallet by its token, or by one for each currency. What the wallet
+   * is paid in another bank's token then arrives in that of its own.
+   */
+  public TransactionBuilder setBank(List<Token> tokens) {
+    return add(new Operation.SetBank(from, tokens.stream().map(Token::id).toList()));
   }
 
   /**

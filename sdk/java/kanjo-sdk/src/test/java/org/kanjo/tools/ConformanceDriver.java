@@ -204,7 +204,7 @@ final class ConformanceDriver {
       case "create_token" -> transaction.createToken(text(it, "symbol"), text(it, "name"), it.get("decimals").asInt(), Policy.DEFAULT);
       case "issue" -> transaction.issue(wallet(it, "to"), money(it));
       case "redeem" -> transaction.redeem(money(it));
-      case "pay" -> transaction.pay(wallet(it, "to"), token(it, it.has("payee_token") ? "payee_token" : "token"), money(it), reference(it));
+      case "pay" -> transaction.pay(wallet(it, "to"), money(it), reference(it));
       case "split" -> {
         List<Part> parts = it.get("parts").valueStream().map(part -> part(part, token(it))).toList();
         yield text(it, "amount").equals("all")
@@ -254,6 +254,7 @@ final class ConformanceDriver {
       case "close_period" -> transaction.closePeriod(kanjo.trialBalance(token(it), date(it, "date")), "");
       case "set_interbank_terms" -> transaction.setInterbankTerms(token(it, "other"), token(it).amount(text(it, "limit")),
           token(it, "settlement_token"), SettlementMode.CODEC.fromJson(it.get("mode")), it.path("enabled").asBoolean(true));
+      case "set_bank" -> transaction.setBank(it.get("tokens").valueStream().map(token -> kanjo.token(token.asText())).toList());
       case "net_interbank" -> transaction.netInterbank(token(it), token(it, "settlement_token"));
       case "confirm_settlement" -> transaction.confirmSettlement(token(it, "other"), token(it).amount(text(it, "settled")));
       case "require" -> transaction.require(Condition.CODEC.fromJson(it.get("condition")));
