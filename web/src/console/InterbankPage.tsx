@@ -50,6 +50,14 @@ function Agreements({ position: { token, agreements } }: { position: ledger.Inte
       )}
     </>
   );
+  const prefunded = ({ prefunded_minor: own, other_prefunded_minor: theirs }: ledger.AgreementView) => (
+    <>
+      {money(own)}
+      <small className="dimmed sub-line">
+        {t("interbank.theirLimit")} {money(theirs)}
+      </small>
+    </>
+  );
   const unsettled = ({ unsettled_minor: unsettled }: ledger.AgreementView) => (
     <>
       {money(unsettled < 0n ? -unsettled : unsettled)}
@@ -62,6 +70,7 @@ function Agreements({ position: { token, agreements } }: { position: ledger.Inte
     { header: t("interbank.bank"), cell: bank },
     { header: t("interbank.mode"), wide: true, cell: settlement },
     { header: t("interbank.limit"), align: "end", wide: true, cell: limits },
+    { header: t("interbank.prefunded"), align: "end", wide: true, cell: prefunded },
     { header: t("interbank.sent"), align: "end", wide: true, cell: (it) => money(it.sent.total_minor) },
     { header: t("interbank.received"), align: "end", wide: true, cell: (it) => money(it.received.total_minor) },
     { header: t("interbank.unsettled"), align: "end", cell: unsettled },

@@ -49,6 +49,14 @@ pub struct AgreementView {
     /// The other bank's terms; null if it has set none.
     #[schema(value_type = Option<schema::InterbankTerms>)]
     pub other_terms: Option<InterbankTerms>,
+    /// What this bank has on hold for the other, and may owe it beyond the other's limit.
+    #[schema(value_type = schema::Amount)]
+    #[serde(rename = "prefunded_minor")]
+    pub prefunded: Amount,
+    /// What the other bank has on hold for this one.
+    #[schema(value_type = schema::Amount)]
+    #[serde(rename = "other_prefunded_minor")]
+    pub other_prefunded: Amount,
     /// The payments to the other bank's customers.
     #[schema(value_type = schema::InterbankFlow)]
     pub sent: InterbankFlow,

@@ -31,6 +31,12 @@ pub enum InterbankCommand {
         Each bank sets its own terms, and both must name the same settlement token and mode. The\n\
         token's issuer and the owner of the wallet sign.")]
     Agree(AgreeArgs),
+    /// Put settlement money on hold for another bank, so that owing it is no credit.
+    #[command(after_help = "Example:\n  kanjo interbank prefund AJPY BJPY 50000\n\n\
+        The amount is the new total; 0 withdraws it. This bank may then owe that much more than\n\
+        the other's limit, and a round draws on it if this bank does not pay. The owner of the\n\
+        settlement wallet signs.")]
+    Prefund(PrefundArgs),
     /// Show a bank's agreements, and what is owed under them.
     #[command(after_help = "Example:\n  kanjo interbank show AJPY")]
     Show {
@@ -67,8 +73,8 @@ pub struct AgreeArgs {
     token: String,
     /// The other bank's token.
     other: String,
-    /// The most that the other bank may owe this one, net. With immediate settlement, it limits
-    /// each payment.
+    /// The most that the other bank may owe this one, net, beyond what it has prefunded. With
+    /// immediate settlement, it limits each payment.
     #[arg(long, value_name = "AMOUNT")]
     limit: Option<String>,
     /// The token in which the banks settle, such as central bank money.
@@ -93,6 +99,19 @@ pub struct AgreeArgs {
     /// key.
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
+    #[command(flatten)]
+    sign: SignArgs,
+}
+
+/// Options of `kanjo interbank prefund`.
+#[derive(Debug, Args)]
+pub struct PrefundArgs {
+    /// This bank's token: symbol or number.
+    token: String,
+    /// The other bank's token.
+    other: String,
+    /// The total to keep on hold, in the settlement token.
+    amount: String,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -133,6 +152,7 @@ pub fn interbank(ctx: &Context, command: &InterbankCommand) -> CliResult {
             let position = position_of(&session, session.token(token)?.id)?;
             ctx.output(&position, || print_position(&session, &position))
         }
+        InterbankCommand::Prefund(args) => prefund(ctx, &session, args),
         InterbankCommand::Net(args) => net(ctx, &session, args),
         InterbankCommand::Confirm(args) => confirm(ctx, &session, args),
     }
@@ -250,14 +270,35 @@ fn net(ctx: &Context, session: &Session, args: &NetArgs) -> CliResult {
     report(ctx, session, token.id, &sent, &done)
 }
 
+/// Sends an operation that the owner of a bank's settlement wallet for `other` signs.
+fn send_as_bank(
+    ctx: &Context,
+    session: &Session,
+    [token, other]: [&TokenView; 2],
+    operation: Operation,
+    sign: &SignArgs,
+) -> CliResult<SendOutcome> {
+    let terms = terms_of(session, token.id, other.id)?
+        .ok_or_else(|| no_agreement(token, &format!("has set no terms for {}", other.symbol)))?;
+    let signers = [wallet::find(session, terms.wallet)?.owner];
+    send_cosigned(ctx, session, &signers, vec![operation], sign)
+}
+
+fn prefund(ctx: &Context, session: &Session, args: &PrefundArgs) -> CliResult {
+    let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
+    let amount = parse_amount_or_zero(&args.amount, token.decimals)?;
+    let operation = Operation::PrefundInterbank { token: token.id, other: other.id, amount };
+    let sent = send_as_bank(ctx, session, [&token, &other], operation, &args.sign)?;
+    let total = group_digits(&amount.to_decimal(token.decimals));
+    let done = format!("{total} is on hold for the bank of {}.", other.symbol);
+    report(ctx, session, token.id, &sent, &done)
+}
+
 fn confirm(ctx: &Context, session: &Session, args: &ConfirmArgs) -> CliResult {
     let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
     let settled = parse_amount(&args.total, token.decimals)?;
-    let terms = terms_of(session, token.id, other.id)?
-        .ok_or_else(|| no_agreement(&token, &format!("has set no terms for {}", other.symbol)))?;
-    let signers = [wallet::find(session, terms.wallet)?.owner];
     let operation = Operation::ConfirmSettlement { token: token.id, other: other.id, settled };
-    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
+    let sent = send_as_bank(ctx, session, [&token, &other], operation, &args.sign)?;
     let money = Labels::of(session).money(token.id, settled);
     let done = format!("Confirmed that the bank of {} has settled {money} in all.", other.symbol);
     report(ctx, session, token.id, &sent, &done)
@@ -336,12 +377,12 @@ fn print_position(session: &Session, position: &InterbankPosition) {
         say!();
         say!("The agreement with {} is {}.", bold(other), status_text(agreement));
         say!("  It settles {mode}, in {token} from {}.", session.wallet_label(terms.wallet));
-        let columns = ["payments", "total", "settled", "limit"];
+        let columns = ["payments", "total", "settled", "limit", "prefunded"];
         let align = |name| (name, if name == "payments" { Align::Left } else { Align::Right });
         let mut table = Table::new(&columns.map(align)).indented(2);
-        for (direction, flow, limit) in [
-            ("to", sent, agreement.other_terms.map(|it| it.limit)),
-            ("from", received, Some(terms.limit)),
+        for (direction, flow, limit, prefunded) in [
+            ("to", sent, agreement.other_terms.map(|it| it.limit), agreement.prefunded),
+            ("from", received, Some(terms.limit), agreement.other_prefunded),
         ] {
             let limit = limit.map(plain).unwrap_or_default();
             table.row([
@@ -349,6 +390,7 @@ fn print_position(session: &Session, position: &InterbankPosition) {
                 plain(flow.total),
                 plain(flow.settled),
                 limit,
+                plain(prefunded),
             ]);
         }
         table.print();

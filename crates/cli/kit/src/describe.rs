@@ -476,6 +476,11 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
                 labels.symbols(tokens)
             )
         }
+        Operation::PrefundInterbank { token, other, amount } => format!(
+            "keep settlement money worth {} on hold for the bank of {}, which can draw on it",
+            labels.money(*token, *amount),
+            labels.symbol(*other)
+        ),
         Operation::NetInterbank { token, settlement_token } => format!(
             "net what the bank of {} and its counterparties owe each other, in {}",
             labels.symbol(*token),

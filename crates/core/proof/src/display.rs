@@ -305,6 +305,7 @@ fn write_interbank(
         "terms of token {token} for token {other}: {status}, limit {}, ",
         money(terms.limit)
     )?;
+    write!(f, "prefunded {}, ", money(side.prefunded))?;
     write!(f, "sent {} ({} settled), ", money(sent.total), money(sent.settled))?;
     write!(f, "received {} ({} settled)", money(received.total), money(received.settled))
 }

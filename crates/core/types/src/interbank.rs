@@ -65,9 +65,9 @@ pub enum SettlementMode {
 pub struct InterbankTerms {
     /// If false, only reversals pass, in either direction. What is owed can still be settled.
     pub enabled: bool,
-    /// The most that the other bank may owe this one, net; at most 2¹⁰⁶. With immediate settlement,
-    /// it limits each payment. In a confidential netting, nothing is offset against it. Reversals
-    /// can raise the debt to twice this amount.
+    /// The most that the other bank may owe this one, net, beyond what it has prefunded; at most
+    /// 2¹⁰⁶. With immediate settlement, it limits each payment. In a confidential netting, nothing
+    /// is offset against it. Reversals can use twice this amount.
     #[serde(rename = "limit_minor")]
     pub limit: Amount,
     /// The token in which the banks settle.
@@ -155,6 +155,10 @@ pub struct InterbankRecord {
     pub sent: InterbankFlow,
     /// The payments from them.
     pub received: InterbankFlow,
+    /// What is on hold in this bank's settlement wallet for the other bank. This one may owe that
+    /// much more than the other's limit, and the other can draw on it.
+    #[serde(rename = "prefunded_minor")]
+    pub prefunded: Amount,
 }
 
 impl InterbankRecord {

@@ -345,7 +345,7 @@ codes! {
         InterbankMismatch = 221, "interbank_mismatch", "Both banks' tokens and the settlement token must have the same decimal \
             places, and a confidential netting must be in that token and have the bank as a member.";
         InterbankOutstanding = 222, "interbank_outstanding", "The banks must settle what they owe each other before either \
-            changes the settlement token or mode.";
+            changes the settlement token or mode, or withdraws the prefunding of a debt.";
         InvalidSettlement = 223, "invalid_settlement", "The settled total must be above the last confirmed one, and at most the \
             total received.";
         ZoneWalletNotEmpty = 224, "zone_wallet_not_empty", "The zone wallet holds money; recall it before binding another home \
@@ -371,6 +371,8 @@ codes! {
         /// A duplicate: a capture has ended the hold.
         AlreadyCaptured = 236, "already_captured", "The hold was already captured, and that payment stands.";
         DatedInterbank = 237, "dated_interbank", "A payment to a customer of another bank cannot have a value date.";
+        NotPrefundable = 238, "not_prefundable", "Prefunding needs the mode netting, and a settlement token that cannot be \
+            seized.";
     }
 }
 

@@ -47,20 +47,21 @@ pub(super) async fn position(
         }
         let mut positions = sides.iter().map(|(it, _)| it.net_position());
         let net_position = positions.try_fold(SignedAmount::default(), SignedAmount::checked_add);
-        let view = |(it, _): (&InterbankRecord, _)| AgreementView {
-            other: it.other,
-            other_symbol: guaranteed(ledger.tokens().get(&it.other), "it exists")
-                .record
-                .symbol
-                .clone(),
-            is_active: ledger.has_active_agreement(token, it.other),
-            terms: it.terms,
-            other_terms: rows
-                .get(RowKey::interbank(it.other, token))
-                .map(|it: &InterbankRecord| it.terms),
-            sent: it.sent,
-            received: it.received,
-            unsettled: it.unsettled(),
+        let view = |(it, _): (&InterbankRecord, _)| {
+            let theirs: Option<&InterbankRecord> = rows.get(RowKey::interbank(it.other, token));
+            let other_token = guaranteed(ledger.tokens().get(&it.other), "it exists");
+            AgreementView {
+                other: it.other,
+                other_symbol: other_token.record.symbol.clone(),
+                is_active: ledger.has_active_agreement(token, it.other),
+                terms: it.terms,
+                other_terms: theirs.map(|it| it.terms),
+                prefunded: it.prefunded,
+                other_prefunded: theirs.map_or(Amount::ZERO, |it| it.prefunded),
+                sent: it.sent,
+                received: it.received,
+                unsettled: it.unsettled(),
+            }
         };
         Ok(InterbankPosition {
             token,

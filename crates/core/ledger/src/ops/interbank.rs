@@ -8,6 +8,7 @@
 
 use crate::ops::money::queue::{can_be_reversed, check_nettable};
 use crate::ops::netting::{find_netting, netting_account};
+use crate::ops::prefunding::{carry_over, draw};
 use crate::transaction::money::interbank::Agreement;
 use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
@@ -54,17 +55,28 @@ pub(crate) fn set_interbank_terms(
     if own != theirs || own != settlement || terms.enabled && !fits_netting(tx, &terms)? {
         return Err(ResultCode::InterbankMismatch);
     }
-    let old = tx.get::<InterbankRecord>(RowKey::interbank(token, other));
-    let (sent, received) = old.map(|it| (it.sent, it.received)).unwrap_or_default();
+    let old = tx.get::<InterbankRecord>(RowKey::interbank(token, other)).cloned();
+    let (sent, received) = old.as_ref().map(|it| (it.sent, it.received)).unwrap_or_default();
     let is_settled = [sent, received].map(InterbankFlow::outstanding) == [Amount::ZERO; 2];
-    if !is_settled && old.is_some_and(|old| !old.terms.settle_like(&terms)) {
+    if !is_settled && old.as_ref().is_some_and(|old| !old.terms.settle_like(&terms)) {
         return Err(ResultCode::InterbankOutstanding);
     }
+    let prefunded = old.map_or(Ok(Amount::ZERO), |old| carry_over(tx, &old, terms))?;
     let issuers =
         role_assignment(tx, Scope::Token(token), Role::Issuer).map_or(&[][..], |it| it.users);
     let signers: Vec<_> = tx.signers().filter(|it| *it == owner || issuers.contains(it)).collect();
     let (links, revocations) = (Links::default(), tx.revocations_of(&signers));
-    tx.put(InterbankRecord { token, other, links, terms, signers, revocations, sent, received });
+    tx.put(InterbankRecord {
+        token,
+        other,
+        links,
+        terms,
+        signers,
+        revocations,
+        sent,
+        received,
+        prefunded,
+    });
     Ok(())
 }
 
@@ -127,48 +139,44 @@ fn netted_agreement(
     other: TokenId,
     settlement_token: TokenId,
 ) -> Option<Agreement> {
-    tx.agreement(token, other).filter(|it| {
-        let terms = it.own.terms;
-        (terms.mode, terms.settlement_token) == (SettlementMode::Netting, settlement_token)
-            && tx.can_settle(it)
-    })
+    tx.agreement(token, other).filter(|it| nets_in(&it.own, settlement_token) && tx.can_settle(it))
 }
 
-/// Returns the netted agreements among the first `count` agreements of the bank of `token`.
-fn netted_agreements(
+fn nets_in(side: &InterbankRecord, token: TokenId) -> bool {
+    (side.terms.mode, side.terms.settlement_token) == (SettlementMode::Netting, token)
+}
+
+/// Returns the banks for which that of `token` has set terms, among its first `count`.
+fn partners(
     tx: &Transaction<'_>,
     token: TokenId,
-    settlement_token: TokenId,
     count: usize,
-) -> Result<Vec<Agreement>, ResultCode> {
-    let ((first, last), mut agreements) = (RowKey::range_of_token(token), Vec::new());
+) -> Result<Vec<TokenId>, ResultCode> {
+    let ((first, last), mut partners) = (RowKey::range_of_token(token), Vec::new());
     for row in tx.committed().range(Table::InterbankAgreements, first, last).take(count) {
         tx.charge_work(OPERATION)?;
-        let other = InterbankRecord::from_record(&row.record).map(|it| it.other);
-        agreements.extend(other.and_then(|it| netted_agreement(tx, token, it, settlement_token)));
+        partners.extend(InterbankRecord::from_record(&row.record).map(|it| it.other));
     }
-    Ok(agreements)
+    Ok(partners)
 }
 
 /// Returns the bank of `token`, all that net with it, and the nearest of those that are connected
-/// to these. The owner of one of the bank's settlement wallets must have signed.
+/// to these.
 fn round_members(
     tx: &Transaction<'_>,
     token: TokenId,
     settlement_token: TokenId,
 ) -> Result<Vec<TokenId>, ResultCode> {
-    let own = netted_agreements(tx, token, settlement_token, usize::MAX)?;
-    if !own.iter().any(|it| is_signed(tx, &it.own)) {
-        return Err(ResultCode::NoInterbankAgreement);
-    }
-    let mut members: Vec<_> =
-        [token].into_iter().chain(own.iter().map(|it| it.own.other)).collect();
+    let netting_with = |bank, count| {
+        let nets = |other: &TokenId| netted_agreement(tx, bank, *other, settlement_token).is_some();
+        partners(tx, bank, count).map(|all| all.into_iter().filter(nets).collect::<Vec<_>>())
+    };
+    let mut members = [vec![token], netting_with(token, usize::MAX)?].concat();
     for next in 1..ROUND_BANKS_MAX {
         let Some(&bank) = members.get(next) else { break };
-        for Agreement { own, .. } in netted_agreements(tx, bank, settlement_token, ROUND_BANKS_MAX)?
-        {
-            if members.len() < ROUND_BANKS_MAX && !members.contains(&own.other) {
-                members.push(own.other);
+        for other in netting_with(bank, ROUND_BANKS_MAX)? {
+            if members.len() < ROUND_BANKS_MAX && !members.contains(&other) {
+                members.push(other);
             }
         }
     }
@@ -176,14 +184,44 @@ fn round_members(
     Ok(members)
 }
 
-/// Settles the net debts among the members of a round, as far as their funds allow.
+/// Runs a round, and then draws on prefunding for what the bank of `token` still owes or is owed.
+/// The owner of one of that bank's settlement wallets must have signed.
 pub(crate) fn net_interbank(
     tx: &mut Transaction<'_>,
     token: TokenId,
     settlement_token: TokenId,
 ) -> OperationResult {
-    let members = round_members(tx, token, settlement_token)?;
+    let mut signed = partners(tx, token, usize::MAX)?;
+    signed.retain(|other| {
+        tx.agreement(token, *other).is_some_and(|Agreement { own, .. }| {
+            nets_in(&own, settlement_token) && is_signed(tx, &own) && tx.is_authorised(&own)
+        })
+    });
+    if signed.is_empty() {
+        return Err(ResultCode::NoInterbankAgreement);
+    }
     check_nettable(tx, settlement_token)?;
+    let nets = |other: &TokenId| netted_agreement(tx, token, *other, settlement_token).is_some();
+    let has_round = signed.iter().any(nets);
+    let mut has_settled = has_round && run_round(tx, token, settlement_token)?;
+    for other in signed {
+        has_settled |= tx.agreement(token, other).map_or(Ok(false), |it| draw(tx, it))?;
+    }
+    match (has_settled, has_round) {
+        (true, _) => Ok(()),
+        (false, true) => Err(ResultCode::NothingSettles),
+        (false, false) => Err(ResultCode::NoInterbankAgreement),
+    }
+}
+
+/// Settles the net debts among the members of a round, as far as their funds allow. Returns whether
+/// anything was settled.
+fn run_round(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    settlement_token: TokenId,
+) -> Result<bool, ResultCode> {
+    let members = round_members(tx, token, settlement_token)?;
     tx.charge_work(OPERATION * members.len().saturating_pow(2).min(u32::MAX as usize))?;
     let pairs = members.iter().flat_map(|own| members.iter().map(move |other| (*own, *other)));
     let pairs = pairs.filter(|(own, other)| own < other);
@@ -192,8 +230,7 @@ pub(crate) fn net_interbank(
     for agreement in
         pairs.filter_map(|(own, other)| netted_agreement(tx, own, other, settlement_token))
     {
-        let is_creditor = agreement.own.unsettled().gain() > 0;
-        let debtor = if is_creditor { agreement.swapped() } else { agreement };
+        let debtor = agreement.of_debtor();
         let amount = Amount(debtor.own.unsettled().loss());
         let may_pay =
             amount == Amount::ZERO || tx.check_movement(&debtor.settlement(amount)).is_ok();
@@ -203,7 +240,7 @@ pub(crate) fn net_interbank(
     let mut settled: Vec<_> = open.into_iter().zip(paid).collect();
     settled.retain(|(it, paid)| *paid > Amount::ZERO || it.own.unsettled().is_zero());
     if settled.is_empty() {
-        return Err(ResultCode::NothingSettles);
+        return Ok(false);
     }
     let payments = settled.iter().filter(|(_, paid)| *paid > Amount::ZERO);
     tx.move_netted(payments.map(|(debtor, paid)| debtor.settlement(*paid)).collect())?;
@@ -213,7 +250,7 @@ pub(crate) fn net_interbank(
         received.settled = received.total;
         tx.put_agreement(agreement);
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Returns how much of its net debt each debtor can pay, if the others pay theirs.

@@ -10,6 +10,7 @@ pub mod governance;
 pub(crate) mod interbank;
 pub mod money;
 pub(crate) mod netting;
+mod prefunding;
 pub mod tables;
 pub(crate) mod zone;
 
@@ -48,6 +49,7 @@ use crate::ops::netting::{
     close_netting_account, create_netting, open_netting_round, pay_into_netting,
     pay_out_of_netting, post_to_netting, settle_netting, wind_down_netting,
 };
+use crate::ops::prefunding::prefund_interbank;
 use crate::ops::tables::condition::require_unchanged;
 use crate::ops::tables::define::define;
 use crate::ops::tables::lease::apply_staging_step;
@@ -184,6 +186,9 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             set_interbank_terms(price(0)?, *token, *other, *terms)
         }
         Operation::SetBank { wallet, tokens } => set_bank(price(0)?, *wallet, tokens),
+        Operation::PrefundInterbank { token, other, amount } => {
+            prefund_interbank(price(0)?, *token, *other, *amount)
+        }
         Operation::NetInterbank { token, settlement_token } => {
             net_interbank(price(0)?, *token, *settlement_token)
         }

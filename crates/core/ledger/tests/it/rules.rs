@@ -177,7 +177,7 @@ fn random_histories_keep_all_invariants() {
     );
     println!("{:?}\n{:?}\nretired: {:?}", coverage.done, coverage.codes, coverage.retired);
     result.unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(coverage.done.len(), 61, "every kind of operation succeeded: {:?}", coverage.done);
+    assert_eq!(coverage.done.len(), 62, "every kind of operation succeeded: {:?}", coverage.done);
     assert!(coverage.postings.len() >= 13, "most rules moved money: {:?}", coverage.postings);
     let rare = ["pay_in", "bridge", "seizure", "import", "interest", "settlement", "booking"];
     assert!(rare.iter().all(|kind| coverage.postings.contains(kind)));

@@ -702,6 +702,18 @@ pub enum Operation {
         #[serde(rename = "settled_minor")]
         settled: Amount,
     },
+    /// Sets how much of a bank's settlement wallet is on hold for another bank with which it nets.
+    /// It may owe that much more than the other's limit, and a round draws on it if the bank does
+    /// not pay. Signed by the owner of the wallet.
+    PrefundInterbank {
+        /// This bank's token.
+        token: TokenId,
+        /// The other bank's token.
+        other: TokenId,
+        /// The new total, in the settlement token. It cannot be lowered below what the bank owes.
+        #[serde(rename = "amount_minor")]
+        amount: Amount,
+    },
 }
 
 crate::compiled_once!(Operation);

@@ -665,6 +665,14 @@ operations! {
         creates: None, keys: Keys::None, proofs: 0, volatile: [],
         cost: Cost::Ordinary, has_dry_run: false,
     }
+
+    Self::PrefundInterbank { token, other, .. } => {
+        checks: [check_other_token(*token, *other, "other")],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
+    }
 }
 
 fn check_guest(operation: &BridgeOperation) -> ValidationResult {

@@ -196,3 +196,12 @@ pub fn netting_round(world: &mut World) -> Movement {
 pub fn netted_payment(world: &mut World) -> Movement {
     settlement(world, SettlementMode::Netting, false).except(&["floor and credit"], "–")
 }
+
+pub fn prefunding(world: &mut World) -> Movement {
+    let charter = Policy { reversal: None, seizable: false, ..world.charter.clone() };
+    let token = world.create_token(Financial, "RESERVE", charter);
+    let other = create_token(&mut world.zones.fz, "OTHER", Policy::default(), &[]);
+    world.zones.agree([(PLAIN, "ann"), (other, "bob")], (token, SettlementMode::Netting), 0);
+    let operation = Operation::PrefundInterbank { token: PLAIN, other, amount: Amount(AMOUNT) };
+    Movement { token, is_netted: true, payee: None, ..signed(world, "ann", operation) }
+}

@@ -291,6 +291,9 @@ fn check_column(column: &str) {
             name.ends_with("tolerance") && ["payer closed", "open claims"].contains(&column);
         // A settlement token has no reversals, and so no claims.
         let cannot_arise = cannot_arise || (name.ends_with("two banks") && column == "open claims");
+        // Only a seizure empties a wallet for the probes, and prefunding needs a token without.
+        let cannot_arise =
+            cannot_arise || (name.starts_with("Prefunding") && column == "payer closed");
         if tried == 0 && !cannot_arise && !matches!(cell, "exempt" | "at hold" | "as paid") {
             faults.push(format!("{name}: no probe tests the entry {cell}"));
         }

@@ -74,6 +74,7 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Settlement between two banks" => {
             vec![banks::immediate_settlement, banks::netting_round, banks::netted_payment]
         }
+        "Prefunding of a bank's debt to another" => vec![banks::prefunding],
         "Reversal" => [
             vec![reversed as Path, partly_reversed, banks::reversed_order],
             banks::legs!(banks::reversed),

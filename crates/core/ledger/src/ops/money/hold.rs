@@ -16,7 +16,7 @@
 //!
 //! # Invariants
 //! - A wallet's held funds in a token equal the uncaptured amounts and unpaid fees of its open
-//!   holds in that token, plus what its orders in flight hold.
+//!   holds in that token, plus what its orders in flight hold and what it has prefunded.
 //! - An open hold has something left to capture, unless it is linked and all of it was taken.
 //! - No change ends a dispute.
 

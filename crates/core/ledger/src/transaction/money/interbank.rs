@@ -8,8 +8,8 @@
 //!
 //! # Invariants
 //! - Both legs and the obligation have the same amount.
-//! - No payment makes one bank owe another more than that bank's limit, and no reversal more than
-//!   twice the limit.
+//! - Beyond what it has prefunded, no payment makes one bank owe another more than that bank's
+//!   limit, and no reversal more than twice the limit.
 //! - A rule that would stop two banks from settling stops the payments between them, in every mode.
 
 use crate::state::State;
@@ -32,8 +32,19 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    pub(crate) fn swapped(self) -> Self {
-        Self { own: self.other, other: self.own }
+    /// Returns the agreement with the net debtor's side as its own.
+    pub(crate) fn of_debtor(self) -> Self {
+        if self.own.unsettled().gain() > 0 {
+            Self { own: self.other, other: self.own }
+        } else {
+            self
+        }
+    }
+
+    /// Returns whether the banks agree on how to settle, between two different wallets.
+    pub(crate) fn settles_alike(&self) -> bool {
+        let (own, other) = (self.own.terms, self.other.terms);
+        own.settle_like(&other) && own.wallet != other.wallet
     }
 
     /// Returns the movement in which this bank pays the other.
@@ -56,7 +67,8 @@ impl Agreement {
         // A thief must not prevent a reversal by filling the limit. Without any bound, however, a
         // failing bank could reverse all payments for which it has already been paid.
         let credit = self.other.terms.limit.0 * if is_reversal { 2 } else { 1 };
-        let excess = Amount(owed.saturating_sub(credit)).min(amount);
+        let excess =
+            Amount(owed.saturating_sub(credit).saturating_sub(own.prefunded.0)).min(amount);
         let is_over = excess > Amount::ZERO;
         match own.terms.mode {
             _ if is_over && !is_reversal => Err(ResultCode::InterbankLimit),
@@ -82,13 +94,15 @@ impl Transaction<'_> {
     }
 
     /// Returns whether the banks agree on how to settle, and neither has revoked its authority.
-    pub(crate) fn can_settle(&self, Agreement { own, other }: &Agreement) -> bool {
-        let is_authorised =
-            |it: &InterbankRecord| self.revocations_of(&it.signers) == it.revocations;
-        own.terms.settle_like(&other.terms)
-            && own.terms.wallet != other.terms.wallet
-            && is_authorised(own)
-            && is_authorised(other)
+    pub(crate) fn can_settle(&self, agreement: &Agreement) -> bool {
+        agreement.settles_alike()
+            && self.is_authorised(&agreement.own)
+            && self.is_authorised(&agreement.other)
+    }
+
+    /// Returns whether no signer of a bank's terms has revoked its authority since.
+    pub(crate) fn is_authorised(&self, side: &InterbankRecord) -> bool {
+        self.revocations_of(&side.signers) == side.revocations
     }
 
     /// Returns the agreement if a movement for `reason` can pass under it. A bank disables its

@@ -126,7 +126,7 @@ reasons! {
     Tolerance:         Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes  Yes;
     /// Capture of a hold
     Capture:           Yes  Held Held Yes  Yes  Yes  Yes  Yes  Held Held Held Held Yes;
-    /// Release of a hold, or of what an order holds
+    /// Release of a hold, of prefunding, or of what an order holds
     Release:           Na   No   Na   Na   No   No   No   No   No   No   No   Na   Na;
     /// Issuance
     Issue:             No   Na   Na   Yes  Na   Yes  Na   Yes  Na   Na   Na   Na   Yes;
@@ -138,6 +138,8 @@ reasons! {
     Import:            No   No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
     /// Settlement between two banks
     Settlement:        No   Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
+    /// Prefunding of a bank's debt to another
+    Prefunding:        Na   Sign Yes  Na   Yes  Na   Na   Na   Na   Na   Na   Yes  Na;
     /// Reversal, its reinstatement, or settlement of its claim
     Reversal:          Back No   No   Open No   No   Na   No   No   No   No   No   No;
     /// Seizure

@@ -42,6 +42,13 @@ fn reserved(ledger: &Ledger) -> Sums {
         assert!(pending.captured < pending.amount || is_emptied, "something is left to capture");
         *sum += pending.amount.0 - pending.captured.0 + (pending.fee.0 - pending.fee_paid.0);
     }
+    for side in records(ledger, Table::InterbankAgreements).filter_map(InterbankRecord::from_record)
+    {
+        if side.prefunded.0 > 0 {
+            *sums.entry((side.terms.wallet, side.terms.settlement_token)).or_default() +=
+                side.prefunded.0;
+        }
+    }
     // An escrow holds what is in flight, and the ledger's own tokens that are abroad.
     for record in records(ledger, Table::BridgeTransfers) {
         let Record::BridgeTransfer(it) = record else { panic!("{record:?} among the transfers") };

@@ -135,6 +135,11 @@ impl ScenarioState {
                 let tokens = tokens.iter().filter(|it| **it != "none").map(|it| self.token(it));
                 Operation::SetBank { wallet: from, tokens: tokens.collect() }
             }
+            ["prefunds", value, token, "for", other] => Operation::PrefundInterbank {
+                token: self.token(token),
+                other: self.token(other),
+                amount: amount(value),
+            },
             ["nets", "banks", "of", token, "in", settlement] => Operation::NetInterbank {
                 token: self.token(token),
                 settlement_token: self.token(settlement),

@@ -29,7 +29,9 @@ impl ScenarioState {
             "classifies" | "dates" | "imports" => self.books_operation(text),
             "gives" | "charges" => self.interest(who, text),
             "closes" if text.contains(" through ") => self.action_operation(who, text),
-            "offers" | "banks" | "confirms" | "winds" => self.interbank_operation(who, text),
+            "offers" | "banks" | "prefunds" | "confirms" | "winds" => {
+                self.interbank_operation(who, text)
+            }
             "nets" | "creates" if matches!(second, "banks" | "netting") => {
                 self.interbank_operation(who, text)
             }

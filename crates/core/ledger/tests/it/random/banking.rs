@@ -65,6 +65,10 @@ impl Run {
                 let signers = [self.holders(token, Role::Issuer), vec![self.user(bank)]].concat();
                 (self.terms((bank, other), amount, to > 0), signers)
             }
+            Kind::Prefund => {
+                let (other, amount) = (token_of(other), Amount(amount / 2));
+                (Operation::PrefundInterbank { token, other, amount }, vec![self.user(bank)])
+            }
             Kind::NetBanks => {
                 let round = Operation::NetInterbank { token, settlement_token: RESERVES };
                 (round, vec![self.user(bank)])

@@ -86,6 +86,7 @@ pub enum Kind {
     InterbankTerms,
     InterbankPayment,
     SetBank,
+    Prefund,
     NetBanks,
     Confirm,
     Book,
@@ -152,7 +153,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
     let banking = prop_oneof![
         2 => Just(Kind::Classify), 4 => Just(Kind::DatedPayment), 2 => Just(Kind::Import),
         2 => Just(Kind::ClosePeriod), 2 => Just(Kind::Interest), 1 => Just(Kind::InterbankTerms),
-        3 => Just(Kind::SetBank),
+        3 => Just(Kind::SetBank), 2 => Just(Kind::Prefund),
         8 => Just(Kind::InterbankPayment), 2 => Just(Kind::NetBanks), 1 => Just(Kind::Confirm),
         4 => Just(Kind::Book),
     ];

@@ -26,8 +26,14 @@ pub fn one_of<T: Clone>(items: &[T], pick: u8) -> Option<T> {
 
 type OperationWithSigners = Option<(Operation, Vec<UserId>)>;
 
-const INTERBANK: [Kind; 5] =
-    [Kind::InterbankTerms, Kind::InterbankPayment, Kind::SetBank, Kind::NetBanks, Kind::Confirm];
+const INTERBANK: [Kind; 6] = [
+    Kind::InterbankTerms,
+    Kind::InterbankPayment,
+    Kind::SetBank,
+    Kind::Prefund,
+    Kind::NetBanks,
+    Kind::Confirm,
+];
 
 impl Run {
     /// Returns the operation for a plan and the users that must sign it.

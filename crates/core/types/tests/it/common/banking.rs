@@ -156,6 +156,7 @@ pub fn record() -> impl Strategy<Value = Record> {
         (token(), token(), links(), terms(), any::<u64>(), flow(), flow()).prop_map(
             |(token, other, links, terms, revocations, sent, received)| {
                 InterbankRecord {
+                    prefunded: terms.limit,
                     token,
                     other,
                     links,

@@ -67,6 +67,7 @@ pub fn operations() -> Vec<(&'static str, Operation)> {
             set_terms(SettlementMode::Confidential(NettingId([0x4e; 16]))),
         ),
         ("set_bank", Operation::SetBank { wallet, tokens: vec![token, other] }),
+        ("prefund_interbank", Operation::PrefundInterbank { token, other, amount }),
         ("net_interbank", Operation::NetInterbank { token, settlement_token: RESERVES }),
         ("confirm_settlement", Operation::ConfirmSettlement { token, other, settled: amount }),
     ]
@@ -126,6 +127,7 @@ pub fn records() -> Vec<(&'static str, Record)> {
         sent,
         received,
         signers: vec![ids().1],
+        prefunded: Amount(300),
     };
     vec![
         ("books", books.into()),

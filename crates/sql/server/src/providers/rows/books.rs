@@ -109,6 +109,7 @@ fn agreements() -> RowTable {
             Kind::Units,
             of!(Interbank, it => Value::units(it.received.settled)),
         ),
+        column("prefunded", Kind::Units, of!(Interbank, it => Value::units(it.prefunded))),
         column("unsettled", Kind::Units, of!(Interbank, it => Value::Signed(it.unsettled(), 0))),
     ];
     let key = &[TOKEN, KeyPart { column: "other_token", encoding: KeyEncoding::Number32 }];
