@@ -123,7 +123,20 @@ fn every_page_with_commands_has_a_test() {
         let has_commands = !page::parse(name, &fs::read_to_string(&path).unwrap()).is_empty();
         let is_tutorial = name == "docs/start.md" || name.starts_with("docs/guides/");
         assert!(has_commands || !is_tutorial, "{name} must have commands that run");
-        assert_eq!(pages::ALL.contains(&name), has_commands, "update pages.rs for {name}");
+        let is_translation = pages::TRANSLATIONS.iter().any(|it| it.0 == name);
+        let is_tested = pages::ALL.contains(&name) || is_translation;
+        assert_eq!(is_tested, has_commands, "update pages.rs for {name}");
+    }
+}
+
+#[test]
+fn a_translation_has_the_code_blocks_of_its_original() {
+    let blocks = |name: &str| -> Vec<String> {
+        let markdown = fs::read_to_string(root().join(name)).unwrap();
+        markdown.split("```").skip(1).step_by(2).map(str::to_owned).collect()
+    };
+    for &(translation, original) in pages::TRANSLATIONS {
+        assert_eq!(blocks(translation), blocks(original), "{translation} differs from {original}");
     }
 }
 

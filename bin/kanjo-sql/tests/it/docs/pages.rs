@@ -68,5 +68,9 @@ pages! {
     operating_sql: "docs/operating/sql.md",
     operating_wallets_manager: "docs/operating/wallets-manager.md",
     reference_configuration: "docs/reference/configuration.md",
+    sources: "docs/sources.md",
     start: "docs/start.md",
 }
+
+/// Each translation and its original. Only the original is run, because their code is the same.
+pub const TRANSLATIONS: &[(&str, &str)] = &[("docs/sources.ja.md", "docs/sources.md")];

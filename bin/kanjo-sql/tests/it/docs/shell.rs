@@ -185,6 +185,7 @@ impl Shell {
 
 /// Brings the binaries up to date and returns their directory.
 fn binaries_dir() -> PathBuf {
+    binaries::lab();
     binaries::sentinel();
     binaries::services();
     binaries::sql();
