@@ -77,6 +77,16 @@ fn the_demo_exits_and_prints_one_json_object() {
 }
 
 #[test]
+fn the_demo_ends_by_naming_the_other_demos() {
+    let directory = tempfile::tempdir().expect("temp dir");
+    let output = run(directory.path(), &["demo", "--payments", "100", "--users", "10"]);
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    let printed = text(&output.stdout);
+    let (_, ending) = printed.split_once("All checks passed.").expect("a summary");
+    assert!(ending.contains(" zone demo") && ending.contains(" netting demo"), "{ending}");
+}
+
+#[test]
 fn a_multisig_user_pays_only_with_enough_signatures() {
     let directory = tempfile::tempdir().expect("temp dir");
     let at = directory.path();

@@ -142,7 +142,7 @@ impl Screen {
         }
     }
 
-    /// Prints the closing summary.
+    /// Prints the closing summary, and the commands to try next.
     pub fn summary(&self, program: &str) {
         if self.silent {
             return;
@@ -153,6 +153,11 @@ impl Screen {
             green("All checks passed."),
             bold(&format!("{program} dev"))
         );
+        self.heading("More demos");
+        let (zone, netting) = (format!("{program} zone demo"), format!("{program} netting demo"));
+        say!("  {}     a bank's deposit money buys goods on another ledger", bold(&zone));
+        say!("  {}  four banks settle without a clearing house", bold(&netting));
+        say!("  {}", dim("They need the other binaries, which 'cargo build' builds."));
         say!();
     }
 }
