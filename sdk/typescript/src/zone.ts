@@ -1,4 +1,4 @@
-/** A business zone together with its financial zone. See `docs/concepts/zones.md`. */
+/** A business zone together with its financial zone. See `docs/guides/zones.md`. */
 
 import type { Account } from "./account.js";
 import type * as args from "./arguments.js";

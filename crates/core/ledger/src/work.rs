@@ -2,7 +2,7 @@
 //!
 //! A unit of work stands for roughly 10 ns. Work depends only on the transaction and the state, so
 //! every replica counts the same on every execution path. Loops charge before each step, or for all
-//! steps in advance. `docs/concepts/quotas.md` lists the prices.
+//! steps in advance. `docs/guides/quotas.md` lists the prices.
 //!
 //! # Invariants
 //! - A transaction that needs more than [`crate::TRANSACTION_WORK_MAX`] stops there and fails.

@@ -1,6 +1,6 @@
 //! Bridges to EVM chains: their operations and rows.
 //!
-//! `docs/concepts/bridge.md` explains the rules, and `spec/format-bridge.md` the messages.
+//! `docs/guides/bridge.md` explains the rules, and `spec/format-bridge.md` the messages.
 //! *Outbound* is from this ledger to the foreign chain, and *inbound* the other way.
 
 use crate::amount::Amount;

@@ -1,6 +1,6 @@
 //! Smart contracts: addresses, operations, and the rows that hold the state of the EVM.
 //!
-//! `docs/concepts/contracts.md` explains the rules, and `spec/format-contracts.md` the bytes.
+//! `docs/guides/contracts.md` explains the rules, and `spec/format-contracts.md` the bytes.
 //!
 //! # Invariants
 //! - Money stays in wallet states. No row here holds a token balance.

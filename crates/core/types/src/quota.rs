@@ -1,5 +1,5 @@
 //! Per-user quotas and suspensions: the bounds on what one user can make the ledger keep or do.
-//! `docs/concepts/quotas.md` specifies the rules.
+//! `docs/guides/quotas.md` specifies the rules.
 
 use crate::id::UserId;
 use crate::money::Reason;

@@ -1,7 +1,7 @@
 //! The settings of a bank link and of its companies, as their JSON files hold them.
 //!
 //! Amounts are decimal strings in the currency's unit, such as `"1500.25"`. An unknown setting is
-//! refused. `docs/reference/bank.md` describes every field.
+//! refused. `docs/guides/bank.md` describes every field.
 
 use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_bank_files::Decimal;

@@ -1,5 +1,5 @@
 //! The interface to the core banking system: its messages and its client. Amounts are decimal
-//! strings. `docs/reference/bank.md` has the contract.
+//! strings. `docs/guides/bank.md` has the contract.
 
 use crate::client::{escape, post_empty, post_json};
 use borsh::{BorshDeserialize, BorshSerialize};

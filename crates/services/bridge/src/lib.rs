@@ -6,7 +6,7 @@
 //!      ▲                             │   ▲
 //!      └─ reads it again, itself ─ Signer (m of n)
 //! ```
-//! Each chain is an [`Adapter`]. `docs/concepts/bridge.md` says whom the bridge trusts.
+//! Each chain is an [`Adapter`]. `docs/guides/bridge.md` says whom the bridge trusts.
 //!
 //! # Invariants
 //! - A signer signs only a batch that it has built from final data of its own nodes.

@@ -1921,17 +1921,17 @@ class OperationReportMisbehaviour:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationZone:
-    "Binds, charges, recalls or pays money in zones (`docs/concepts/zones.md`)."
+    "Binds, charges, recalls or pays money in zones (`docs/guides/zones.md`)."
     operation: ZoneOperation  # The operation.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationContract:
-    "Deploys or calls a smart contract (`docs/concepts/contracts.md`)."
+    "Deploys or calls a smart contract (`docs/guides/contracts.md`)."
     operation: ContractOperation  # The operation.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationBridge:
-    "Sets up or uses a bridge to an EVM chain (`docs/concepts/bridge.md`)."
+    "Sets up or uses a bridge to an EVM chain (`docs/guides/bridge.md`)."
     operation: BridgeOperation  # The operation.
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -1,4 +1,4 @@
-"""A business zone together with its financial zone. See `docs/concepts/zones.md`."""
+"""A business zone together with its financial zone. See `docs/guides/zones.md`."""
 
 from __future__ import annotations
 

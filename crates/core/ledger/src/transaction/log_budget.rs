@@ -3,7 +3,7 @@
 //! A failed transaction is charged its size. A successful one is charged what exceeds the allowance
 //! of its effects, and only effects that need money, a granted right or another quota have one.
 //! The charge is known after execution. If it does not fit, the transaction is refused, so a user
-//! who has run out can still do all that is free. `docs/concepts/quotas.md` lists the allowances.
+//! who has run out can still do all that is free. `docs/guides/quotas.md` lists the allowances.
 //! The leader bounds the rate of what is free here by the [growth budget](crate::growth_charge).
 //!
 //! # Invariants

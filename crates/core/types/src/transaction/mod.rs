@@ -517,17 +517,17 @@ pub enum Operation {
         #[serde(with = "crate::row::hexadecimal")]
         evidence: Vec<u8>,
     },
-    /// Binds, charges, recalls or pays money in zones (`docs/concepts/zones.md`).
+    /// Binds, charges, recalls or pays money in zones (`docs/guides/zones.md`).
     Zone {
         /// The operation.
         operation: Box<ZoneOperation>,
     },
-    /// Deploys or calls a smart contract (`docs/concepts/contracts.md`).
+    /// Deploys or calls a smart contract (`docs/guides/contracts.md`).
     Contract {
         /// The operation.
         operation: Box<ContractOperation>,
     },
-    /// Sets up or uses a bridge to an EVM chain (`docs/concepts/bridge.md`).
+    /// Sets up or uses a bridge to an EVM chain (`docs/guides/bridge.md`).
     Bridge {
         /// The operation.
         operation: Box<BridgeOperation>,

@@ -1,7 +1,7 @@
 //! Zones: ledgers that verify each other's certificates and exchange IBC v2 packets.
 //!
 //! [`client`] and [`packet`] are the packet layer, which knows nothing of money. [`binding`],
-//! [`order`] and [`payload`] are the applications on top of it. `docs/concepts/zones.md` explains
+//! [`order`] and [`payload`] are the applications on top of it. `docs/guides/zones.md` explains
 //! the rules, and `spec/format-zones.md` the bytes.
 
 pub mod binding;

@@ -7,7 +7,7 @@
 //! ```
 //! The financial zone's two tokens are those of two banks, between which `banks.rs` pays. Ledgers,
 //! certificates, proofs and the planner are the production code. A violation starts with the number
-//! that its invariant has in `docs/concepts/zones.md`.
+//! that its invariant has in `docs/guides/zones.md`.
 
 mod banks;
 mod checker;
