@@ -78,10 +78,10 @@ fn the_compatibility_table_lists_the_suites() {
             table.extend(["| ", &tools.join(", "), " | ", suite.exercised, " | ", tier, " |\n"]);
         }
     }
-    let page = fs::read_to_string(repo_path("docs/reference/sql-clients.md")).unwrap();
+    let page = fs::read_to_string(repo_path("docs/reference/sql.md")).unwrap();
     assert!(
         page.contains(&format!("\n\n{table}\n")),
-        "docs/reference/sql-clients.md must have this table:\n{table}"
+        "docs/reference/sql.md must have this table:\n{table}"
     );
 }
 

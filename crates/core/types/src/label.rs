@@ -1,5 +1,5 @@
 //! Labels: an application's external id, category and metadata for a user, wallet or payment.
-//! `docs/concepts/labels.md` specifies the rules.
+//! `docs/concepts/payments.md#labels` specifies the rules.
 
 use crate::codec::read_ascending;
 use crate::field::FieldResult;

@@ -67,8 +67,7 @@ pages! {
     operating_sentinel: "docs/operating/sentinel.md",
     operating_sql: "docs/operating/sql.md",
     operating_wallets_manager: "docs/operating/wallets-manager.md",
-    reference_configuration: "docs/reference/configuration.md",
-    sources: "docs/sources.md",
+    reference_cli: "docs/reference/cli.md",
     start: "docs/start.md",
 }
 

@@ -1,5 +1,5 @@
 //! Relations: user-defined tables, views, sequences and schemas, and their changes.
-//! `docs/concepts/tables.md` specifies the rules.
+//! `docs/reference/sql-tables.md#user-defined-tables` specifies the rules.
 //!
 //! Fields described as SQL text, and all comments, are stored for SQL planners. The ledger does not
 //! interpret them.

@@ -4,7 +4,8 @@
 //! preconditions, begin ─▶ write … ─▶ validate … ─▶ preconditions, publish, other DDL, payments
 //! ```
 //! Only the last step has a visible effect. If any step fails the lease is aborted, and if this
-//! process dies it expires. `docs/concepts/tables.md` describes the ledger's side.
+//! process dies it expires. `docs/reference/sql-tables.md#user-defined-tables` describes the
+//! ledger's side.
 
 use super::commit::{CommitFailure, Committed, result_error, submit};
 use super::operations::{Changes, recorded};
