@@ -58,7 +58,7 @@ members:
   args: []
   # A Secret of environment variables, such as S3 credentials.
   envSecret: ""
-  # The node's cache; see docs/operating/sizing.md. Request at least twice as much memory.
+  # The node's cache; see docs/operating/node.md#size-a-machine. Request at least twice as much memory.
   cacheMib: 256
   resources:
     requests: { cpu: 250m, memory: 512Mi }

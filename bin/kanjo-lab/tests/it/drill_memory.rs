@@ -1,4 +1,5 @@
-//! Checks the memory of a node under full load against the bound in `docs/operating/sizing.md`.
+//! Checks the memory of a node under full load against the bound in
+//! `docs/operating/node.md#size-a-machine`.
 
 use crate::bench::bench;
 
