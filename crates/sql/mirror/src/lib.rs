@@ -7,7 +7,7 @@
 //! ```
 //! The mirror loads a snapshot, follows new blocks, and meanwhile backfills the history, newest
 //! block first. Its rows come from the column definitions of the SQL server's own tables. See
-//! `docs/internals/mirror.md`.
+//! `docs/internals/sql.md#the-mirror`.
 //!
 //! # Invariants
 //! - Every commit leaves the visible tables equal to the ledger at one height, and stores the

@@ -74,8 +74,8 @@ impl DrillReport for Report {
 
     fn details(&self) -> Vec<Section> {
         let setup = setup_section(&format!("soak {}", self.options)).paragraph(format!(
-            "[The soak](../internals/drills.md#the-soak) ran three nodes with their sentinels and\n\
-             SQL servers, a business zone, its relayer, three netting terminals, the mirror,\n\
+            "[The soak](../internals/simulation.md#the-soak) ran three nodes with their sentinels\n\
+             and SQL servers, a business zone, its relayer, three netting terminals, the mirror,\n\
              {} and the clients. The members kept blocks for at least {}.",
             self.postgres,
             duration(ms(self.retention)),

@@ -2,7 +2,7 @@
 //!
 //! The credentials are a [set that converges](kanjo_auth::Credentials::merge) and no rows of the
 //! ledger, so a witness has them too, a restore to an earlier block revives no key, and a
-//! revocation needs no leader. `docs/internals/credentials.md` has the design.
+//! revocation needs no leader. `docs/internals/cluster.md#replicated-credentials` has the design.
 //!
 //! # Invariants
 //! - A member serves no data until it has pulled from the leader or from a majority of the voters.
