@@ -26,7 +26,6 @@ pages! {
     guides_currency_exchange: "docs/guides/currency-exchange.md",
     guides_e_money: "docs/guides/e-money.md",
     guides_events: "docs/guides/events.md",
-    guides_fees_and_interest: "docs/guides/fees-and-interest.md",
     guides_holds: "docs/guides/holds.md",
     guides_http_api: "docs/guides/http-api.md",
     guides_import: "docs/guides/import.md",
