@@ -80,6 +80,17 @@ fn markdown_links_resolve() {
 }
 
 #[test]
+fn the_table_of_contents_lists_every_page() {
+    let docs = root().join("docs");
+    let summary = docs.join("SUMMARY.md");
+    let targets = links(&fs::read_to_string(&summary).unwrap());
+    let listed: Vec<_> = targets.iter().map(|target| docs.join(target)).collect();
+    let mut unlisted = files(&docs, &["md"]);
+    unlisted.retain(|page| *page != summary && !listed.contains(page));
+    assert!(unlisted.is_empty(), "add to {}: {unlisted:?}", summary.display());
+}
+
+#[test]
 fn pages_that_sources_mention_exist() {
     let (root, mut broken) = (root(), Vec::new());
     for source in files(&root, &["rs", "toml"]) {
