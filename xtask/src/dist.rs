@@ -146,6 +146,20 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
     output(
         Command::new("cp").args(["--recursive", "--dereference"]).arg(web).arg(bin.join("web")),
     )?;
+    copy_sources(root)?;
+
+    let kanjo = || Command::new(bin.join("kanjo"));
+    output(kanjo().arg("man-pages").arg(root.join("share/man/man1")))?;
+    for (shell, file) in COMPLETIONS {
+        let file = root.join(file);
+        fs::create_dir_all(file.parent().context("the directory of a completion script")?)?;
+        fs::write(file, output(kanjo().args(["completions", shell]))? + "\n")?;
+    }
+    write_manifest(root, &output(kanjo().arg("--version"))?)
+}
+
+/// Copies the parts of the source tree that ship into the directory `root`.
+pub fn copy_sources(root: &Path) -> Result<()> {
     // Only tracked files, so that no key or scratch file ships. The tests also run without Git.
     let tracked = match Path::new(".git").exists() {
         true => output(Command::new("git").args(["ls-files", "-z"]).args(SOURCES))?,
@@ -158,15 +172,7 @@ fn stage(binaries: &Path, web: &Path, root: &Path) -> Result<()> {
             without_source_links(Path::new(page), &fs::read_to_string(page)?)?,
         )?;
     }
-
-    let kanjo = || Command::new(bin.join("kanjo"));
-    output(kanjo().arg("man-pages").arg(root.join("share/man/man1")))?;
-    for (shell, file) in COMPLETIONS {
-        let file = root.join(file);
-        fs::create_dir_all(file.parent().context("the directory of a completion script")?)?;
-        fs::write(file, output(kanjo().args(["completions", shell]))? + "\n")?;
-    }
-    write_manifest(root, &output(kanjo().arg("--version"))?)
+    Ok(())
 }
 
 /// Returns `markdown`, the text of `page`, with each link to a file that does not ship replaced by

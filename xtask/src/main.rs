@@ -3,6 +3,7 @@
 //! Tests come in three tiers: `check` after an edit, `test` before a commit, and `e2e` for the
 //! slow suites. Every test belongs to `test` or to one of the `e2e` suites.
 
+mod book;
 mod compile;
 mod containers;
 mod dist;
@@ -67,8 +68,14 @@ enum Task {
     Lint,
     /// Check the dependencies against the RustSec advisories. Needs the network.
     Advisories,
-    /// Build the API documentation; warnings are errors.
-    Docs,
+    /// Build the documentation site in target/book, from the files that Git tracks.
+    Docs {
+        /// Also serve it on localhost, until Ctrl-C.
+        #[arg(long)]
+        serve: bool,
+    },
+    /// Build the API documentation of the crates; warnings are errors.
+    Rustdoc,
     /// Build a reproducible release archive, with an SBOM and checksums.
     Dist(dist::Options),
     /// Run the demo on the release build and check its report.
@@ -166,7 +173,8 @@ fn execute(task: Task) -> Result<()> {
             tools::require(&[&table::CARGO_DENY])?;
             lint::dependencies(&["advisories"])
         }
-        Task::Docs => {
+        Task::Docs { serve } => book::build(serve),
+        Task::Rustdoc => {
             let mut doc = cargo(&["doc", "--workspace", "--lib", "--no-deps", "--keep-going"]);
             run(doc.env("RUSTDOCFLAGS", "-D warnings"))
         }

@@ -102,6 +102,15 @@ pub const SHELLCHECK: Tool = Tool {
     ..DEFAULTS
 };
 
+pub const MDBOOK: Tool = Tool {
+    name: "mdbook",
+    versions: "^0.5.2",
+    probe: "mdbook --version",
+    source: Conda(&["mdbook=0.5.2"]),
+    programs: &["bin/mdbook"],
+    ..DEFAULTS
+};
+
 pub const CHROMIUM: Tool = Tool {
     name: "chromium",
     versions: ">=130",
