@@ -64,6 +64,7 @@ pages! {
     operating_sql: "docs/operating/sql.md",
     operating_wallets_manager: "docs/operating/wallets-manager.md",
     reference_cli: "docs/reference/cli.md",
+    sources: "docs/sources.md",
     start: "docs/start.md",
 }
 
