@@ -13,6 +13,7 @@ const CONTRACTS = [
   "examples/ConditionalPayment.sol",
   "examples/SampleToken.sol",
   "examples/SampleErc223Token.sol",
+  "examples/SampleTetherToken.sol",
 ];
 
 function emit(name, content) {

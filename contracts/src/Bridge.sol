@@ -411,7 +411,9 @@ contract Bridge is SignerSet, ReentrancyGuardTransient, IERC223Recipient {
     }
 
     function _pay(address token, address to, uint256 amount) private {
-        require(to != address(0) && to != address(this), InvalidReceiver());
+        // Money that is paid to a token's contract is lost.
+        bool isToken = _listings[to].kind != Kind.Unlisted;
+        require(to != address(0) && to != address(this) && !isToken, InvalidReceiver());
         if (_isWrapped(token)) return WrappedToken(token).mint(to, amount);
         Listing storage listing = _listings[token];
         require(listing.escrow >= listing.unclaimed + amount, InsufficientEscrow(token));

@@ -42,8 +42,10 @@ contract WrappedToken is ERC20 {
         _burn(from, value);
     }
 
-    /// @dev Refuses ERC-20 transfers to the bridge, which would not notice them.
+    /// @dev Refuses ERC-20 transfers to the bridge, which would not notice them, and all transfers to
+    /// the token itself, from which nothing could take them.
     function _update(address from, address to, uint256 value) internal override {
+        require(to != address(this), ERC20InvalidReceiver(to));
         require(to != bridge || msg.sig == ERC223_TRANSFER, ERC20InvalidReceiver(to));
         super._update(from, to, value);
     }

@@ -91,7 +91,7 @@ test("a ledger's token is minted, and burnt on its way back", async (t) => {
   ]);
   const burnt = await send(yen, 30);
   await mined(yen[TRANSFER_223](bridge, 30, route));
-  await reverts(yen.transfer(bridge, 1), "ERC20InvalidReceiver");
+  for (const to of [bridge, yen]) await reverts(yen.transfer(to, 1), "ERC20InvalidReceiver");
   await reverts(send(yen, 41), "ERC20InsufficientBalance");
   await relay({ acks: await acknowledge(2, SUCCESS) });
   assert.equal(await yen.totalSupply(), 40n);
@@ -249,6 +249,7 @@ test("no packet blocks the channel", async () => {
     ["UnlistedToken", outbound(0, yen.target, bob, 1)],
     ["InsufficientEscrow", outbound(0, guest, bob, 1)],
     ...[ZeroAddress, bridge, "", `0x${"g".repeat(40)}`].map((to) => ["InvalidReceiver", outbound(0, yen, to, 1)]),
+    ...[yen, guest].map((token) => ["InvalidReceiver", outbound(0, yen, token, 1)]),
     ...[0, 2n ** 128n].map((amount) => ["InvalidAmount", outbound(0, yen, bob, amount)]),
     ["MalformedPacket", good.with(1, "kanjo-0")],
     ["MalformedPacket", good.with(4, [])],

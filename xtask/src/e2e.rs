@@ -113,6 +113,7 @@ impl Suite {
             Self::Apps => {
                 tools::require(&[&table::CHROMIUM])?;
                 libraries::install_go_modules("testing/generators")?;
+                libraries::install_go_modules("testing/go-ethereum")?;
                 libraries::install_npm_packages("testing/generators")?;
                 libraries::install_npm_packages("contracts/tools")?;
                 libraries::install_npm_packages("sdk/typescript/test/runtimes")

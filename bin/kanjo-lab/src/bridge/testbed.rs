@@ -218,7 +218,7 @@ impl Testbed {
     pub(super) fn guest(&self, symbol: &str, is_erc223: bool) -> CliResult<Token> {
         let artifact = match is_erc223 {
             true => include_str!("../../../../contracts/artifacts/SampleErc223Token.hex"),
-            false => include_str!("../../../../contracts/artifacts/SampleToken.hex"),
+            false => include_str!("../../../../contracts/artifacts/SampleTetherToken.hex"),
         };
         let arguments = (symbol, symbol, 0u16, FUNDS).abi_encode_params();
         let contract =

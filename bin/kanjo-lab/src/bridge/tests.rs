@@ -303,6 +303,8 @@ fn the_check_fails_whatever_keeps_a_holder_from_a_guest_token() {
         set_code(honest.as_str().unwrap());
         assert_problems(bed, &[]);
 
+        // The approval of a deposit that fails must not block the next.
+        bed.deposit(guest, bed.ledger.wallet, u128::from(u64::MAX)).unwrap_err();
         bed.deposit(guest, WalletId([7; 16]), 30).unwrap();
         set_code("0x5f5ffd");
         bed.settle(bed.yen).unwrap();

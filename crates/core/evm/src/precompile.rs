@@ -320,10 +320,10 @@ fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Fee>, ResultCod
         let needs_order = (from_contract || to_contract) && host.is_mirror(token);
         return if needs_order { Ok(None) } else { host.pay(transfer).map(Some) };
     }
-    // ERC-20 permits transfers that move no money, and the ledger does not.
-    if amount > Amount::ZERO && spender != from {
-        host.check_allowance(token, from, spender)?;
-    }
+    // ERC-20 permits transfers that move no money, and the ledger does not. They still emit an
+    // event, which a frozen holder must not. Anyone can send zero in another's name, and must not
+    // learn by it who is frozen.
+    host.check_allowance(token, if amount > Amount::ZERO { from } else { spender }, spender)?;
     if amount > Amount::ZERO && amount > host.balance(token, from) {
         return Err(ResultCode::InsufficientFunds);
     }

@@ -107,8 +107,10 @@ fn account_of(party: &Party) -> String {
 /// Returns whether a party has the number of `mapping`, and contradicts it in nothing.
 fn agrees(party: &Party, mapping: &Mapping) -> bool {
     let fits = |stated: Option<&str>, own: &str| stated.is_none_or(|stated| stated == own);
+    // A foreign account number can have two hyphens too.
+    let is_zengin = mapping.account.parse::<kanjo_bank_files::zengin::statement::Account>().is_ok();
     let is_same = match mapping.account.split('-').collect::<Vec<_>>()[..] {
-        [bank, branch, number] => {
+        [bank, branch, number] if is_zengin => {
             [number, &mapping.account].contains(&party.account.as_str())
                 && fits(bank_code(party).as_deref(), bank)
                 && fits(party.branch.as_deref(), branch)
@@ -361,5 +363,20 @@ mod tests {
             let found = (agrees(&party, &mapping), account_of(&party) == mapping.account);
             assert_eq!(found, (is_same, is_complete), "{party:?}");
         }
+    }
+
+    #[test]
+    fn a_foreign_account_number_with_two_hyphens_is_no_bank_branch_and_number() {
+        let mapping = Mapping::new("12-345678-90", Default::default());
+        let (clearing_system, member_id) = (Some("USABA".into()), Some("021000021".into()));
+        let bank = Some(Agent { bic: None, clearing_system, member_id });
+        let party = |account: &str| Party {
+            name: String::new(),
+            bank: bank.clone(),
+            branch: None,
+            account_type: None,
+            account: account.to_owned(),
+        };
+        assert_eq!(["12-345678-90", "90"].map(|it| agrees(&party(it), &mapping)), [true, false]);
     }
 }

@@ -138,7 +138,13 @@ impl EthereumAdapter {
             return holder
                 .send(token, &IErc223::transferCall { to: to_alloy(bridge), value, data });
         }
-        holder.send(token, &IKanjoToken::approveCall { spender: to_alloy(bridge), value })?;
+        let (owner, spender) = (to_alloy(holder.address()), to_alloy(bridge));
+        // A token like Tether changes an allowance only from or to zero, and a deposit that failed
+        // leaves one behind.
+        if !self.client.call(token, &IKanjoToken::allowanceCall { owner, spender })?.is_zero() {
+            holder.send(token, &IKanjoToken::approveCall { spender, value: U256::ZERO })?;
+        }
+        holder.send(token, &IKanjoToken::approveCall { spender, value })?;
         holder.send(bridge, &IBridge::sendCall::new((to_alloy(token), value, receiver, timeout_s)))
     }
 }

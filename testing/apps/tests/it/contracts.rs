@@ -53,6 +53,7 @@ fn ethereum_tools_and_attacks_leave_the_replicas_identical() {
     let second = rpc(gateway, "eth_getBlockByHash", &json!([hashes[1], false]));
     assert_eq!(second["result"]["parentHash"].as_str().unwrap(), hashes[0]);
     let code = |api, method, params| rpc(api, method, &params)["error"]["code"].as_i64();
+    assert_eq!(code(gateway, "eth_getProof", json!([ADDRESS, [], "latest"])), Some(-32004));
     assert_eq!(code(gateway, "eth_newBlockFilter", json!([])), Some(-32601));
     assert_eq!(code(gateway, "eth_call", json!([{ "to": ADDRESS }, "latest", {}])), Some(-32602));
     assert_eq!(code(gateway, "eth_call", json!([{ "to": ADDRESS, "vaule": 1 }])), Some(-32602));
@@ -88,7 +89,7 @@ fn vaults_and_pools_work_over_a_token_with_a_fee() {
 
 #[test]
 #[ignore = "slow: cargo xtask e2e apps"]
-fn hardhat_forge_metamask_and_ponder_work_through_a_gateway() {
+fn hardhat_forge_metamask_ponder_and_go_ethereum_work_through_a_gateway() {
     // The second development key of Foundry, and its address.
     let key = "0x59c6995e998f97a5a0044966f0945389dc9e86dae88c7a8412f4603b6b78690d";
     let customer = "0x70997970C51812dc3A010C7d01b50e0d17dc79C8";
@@ -110,9 +111,14 @@ fn hardhat_forge_metamask_and_ponder_work_through_a_gateway() {
 
     let mut tests = Command::new("node");
     tests.arg(checkout("contracts/tools/tools.test.mjs"));
-    tests.env("KANJO_RPC_URL", url("staff --scope submit,read-all")).env("KANJO_ETH_KEY", KEY);
-    tests.env("KANJO_CUSTOMER_URL", customer_url).env("KANJO_CUSTOMER_KEY", key);
+    let staff_url = url("staff --scope submit,read-all");
+    tests.env("KANJO_RPC_URL", &staff_url).env("KANJO_ETH_KEY", KEY);
+    tests.env("KANJO_CUSTOMER_URL", &customer_url).env("KANJO_CUSTOMER_KEY", key);
     output(tests.env("KANJO_TOKEN", token["address"].as_str().unwrap()));
+    for url in [staff_url, customer_url] {
+        let mut scan = Command::new("go");
+        output(scan.args(["run", ".", &url]).current_dir(checkout("testing/go-ethereum")));
+    }
     dev.stop();
 }
 

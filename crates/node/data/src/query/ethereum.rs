@@ -24,6 +24,9 @@ use std::sync::Arc;
 
 /// The Keccak-256 of an empty RLP list.
 const NO_UNCLES: &str = "0x1dcc4de8dec75d7aab85b567b6ccd41ad312451b948a7413f0a142fd40d49347";
+/// The root of Ethereum's trie of no transactions or receipts.
+const EMPTY_TRIE: B256 =
+    alloy_primitives::b256!("0x56e81f171bcc55a6ff8345e692c0f86e5b48e01b996cadc001622fb5e363b421");
 
 /// Returns a block's hash for Ethereum tools: that of its header, with the height in place of the
 /// last eight bytes. A look-up by hash thus needs no index.
@@ -196,6 +199,11 @@ impl EthereumBlock {
         self.effects.len()
     }
 
+    /// Returns the number of transactions that the client sees.
+    pub fn visible_count(&self) -> usize {
+        self.entries().count()
+    }
+
     /// Returns the transactions that the client may know of.
     fn entries(&self) -> impl Iterator<Item = (&Entry, &Effects)> {
         self.block
@@ -234,14 +242,19 @@ impl EthereumBlock {
     /// Returns the header as JSON-RPC shows it.
     pub fn header(&self, gas_limit: u64) -> Value {
         let header = &self.block.header;
+        // go-ethereum refuses a block unless it has no transactions exactly if its root says so.
+        let root = |root: Hash| match self.entries().next() {
+            Some(_) => B256::new(root.0),
+            None => EMPTY_TRIE,
+        };
         json!({
             "number": U64::from(header.height),
             "hash": self.hash,
             "parentHash": self.parent_hash(),
             "timestamp": self.timestamp(),
             "stateRoot": B256::new(header.state_root.0),
-            "transactionsRoot": B256::new(header.transactions_root.0),
-            "receiptsRoot": B256::new(header.receipts_root.0),
+            "transactionsRoot": root(header.transactions_root),
+            "receiptsRoot": root(header.receipts_root),
             "logsBloom": bloom(self.logs().map(|(_, (_, log))| log)),
             "gasLimit": U64::from(gas_limit),
             "gasUsed": U64::from(self.gas_used),
@@ -303,7 +316,7 @@ impl EthereumBlock {
             "kanjoTransaction": entry.record.id,
             "kanjoResult": entry.result,
             "input": Bytes::copy_from_slice(input),
-            "type": "0x0", "value": "0x0", "gasPrice": "0x0", "r": "0x0", "s": "0x0", "v": "0x1b",
+            "type": "0x0", "value": "0x0", "gasPrice": "0x0", "r": "0x0", "s": "0x0", "v": "0x0",
         });
         Some(merged(merged(unsigned, signed), self.location(entry)))
     }

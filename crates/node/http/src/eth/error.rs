@@ -46,6 +46,11 @@ impl RpcError {
         Self::new(-32601, format_args!("the method {name} does not exist/is not available"))
     }
 
+    /// Refuses a method of Ethereum's API that a ledger cannot serve.
+    pub(super) fn unsupported(name: &str, why: &str) -> Self {
+        Self::new(-32004, format_args!("the method {name} is not supported: {why}"))
+    }
+
     pub(super) fn needs_socket() -> Self {
         Self::new(-32601, "notifications not supported: send this call alone, over a WebSocket")
     }

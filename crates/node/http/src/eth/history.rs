@@ -172,6 +172,25 @@ impl Rpc<'_> {
         self.view(id, view).await
     }
 
+    /// Returns how many of something a block has.
+    pub(super) async fn count(
+        &mut self,
+        call: &Call<'_>,
+        count: fn(&EthereumBlock) -> usize,
+    ) -> RpcResult {
+        self.view(call.param()?, move |block| Ok(json!(U64::from(count(block))))).await
+    }
+
+    /// Returns a view of the item of a block that has an index, or null if there is none.
+    pub(super) async fn by_index(
+        &mut self,
+        call: &Call<'_>,
+        view: fn(&EthereumBlock, usize) -> Option<Value>,
+    ) -> RpcResult {
+        let (id, index): (BlockId, U64) = call.params(2)?;
+        self.view(id, move |block| Ok(view(block, index.saturating_to()).into())).await
+    }
+
     pub(super) async fn block_hashes(&self, heights: RangeInclusive<u64>) -> RpcResult {
         let reader = self.api.reader.clone();
         Ok(run_as_query(&READERS, move || Ok(json!(block_hashes(&reader, heights)?))).await?)

@@ -31,7 +31,7 @@ use kanjo_http::ApiError;
 use kanjo_limits::RequestKind;
 use kanjo_node_data::query::ethereum::EthereumBlock;
 use kanjo_types::contract::ContractRules;
-use kanjo_types::{ResultCode, UserId};
+use kanjo_types::{Address, ResultCode, UserId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -235,6 +235,8 @@ impl Rpc<'_> {
             "eth_blockNumber" => constant(json!(U64::from(self.api.reader.tip().height))),
             "eth_gasPrice" | "eth_maxPriorityFeePerGas" => constant(json!("0x0")),
             "eth_accounts" => constant(json!([])),
+            "eth_coinbase" => constant(json!(Address::ZERO)),
+            "net_listening" => constant(json!(true)),
             // A member that is catching up refuses the whole request.
             "eth_syncing" => constant(json!(false)),
             "eth_getBalance" => self.account(call, state::ether).await,
@@ -246,16 +248,62 @@ impl Rpc<'_> {
             "eth_feeHistory" => self.fee_history(call),
             "eth_getBlockByNumber" | "eth_getBlockByHash" => self.block(call).await,
             "eth_getBlockReceipts" => self.block_receipts(call).await,
+            "eth_getBlockTransactionCountByNumber" | "eth_getBlockTransactionCountByHash" => {
+                self.count(call, EthereumBlock::visible_count).await
+            }
+            "eth_getUncleCountByBlockNumber" | "eth_getUncleCountByBlockHash" => {
+                self.count(call, |_| 0).await
+            }
+            "eth_getTransactionByBlockNumberAndIndex" | "eth_getTransactionByBlockHashAndIndex" => {
+                self.by_index(call, EthereumBlock::transaction).await
+            }
+            "eth_getUncleByBlockNumberAndIndex" | "eth_getUncleByBlockHashAndIndex" => {
+                self.by_index(call, |_, _| None).await
+            }
             "eth_getTransactionByHash" => self.by_hash(call, EthereumBlock::transaction).await,
             "eth_getTransactionReceipt" => self.by_hash(call, EthereumBlock::receipt).await,
             "eth_getLogs" => self.logs(call.param()?).await,
             "debug_traceTransaction" => self.trace(call).await,
             "kanjo_poll" => self.poll(call).await,
             "eth_subscribe" | "eth_unsubscribe" => Err(RpcError::needs_socket()),
+            other if let Some(why) = why_unsupported(other) => {
+                Err(RpcError::unsupported(other, why))
+            }
             other if self.is_from_gateway => Err(RpcError::unknown_method(other)),
             _ => self.answer_filter(call).await,
         }
     }
+}
+
+/// Returns why a method of Ethereum's execution API is not served, and what to use instead.
+fn why_unsupported(method: &str) -> Option<&'static str> {
+    Some(match method {
+        "eth_getProof" => "the state is not in a Patricia trie; use 'kanjo proof record' or an SDK",
+        "eth_simulateV1" => "only single calls are simulated; use eth_call, or Multicall3",
+        "eth_getStorageValues" => "send a batch of eth_getStorageAt",
+        "eth_createAccessList" | "eth_getBlockAccessList" => {
+            "gas is free, so transactions need no access list"
+        }
+        "eth_blobBaseFee" => "a ledger has no blobs",
+        "eth_config" => "a ledger has no schedule of forks; its rules are in /v1/genesis",
+        "eth_newPendingTransactionFilter"
+        | "txpool_content"
+        | "txpool_contentFrom"
+        | "txpool_status" => {
+            "transactions are final at once, so none is pending; use eth_newBlockFilter"
+        }
+        "eth_sign" | "eth_signTransaction" | "eth_sendTransaction" => {
+            "the node holds no keys; sign locally, and use eth_sendRawTransaction"
+        }
+        "debug_getRawBlock"
+        | "debug_getRawHeader"
+        | "debug_getRawReceipts"
+        | "debug_getRawTransaction"
+        | "debug_getBadBlocks" => {
+            "blocks are not stored in Ethereum's encoding; use eth_getBlockByNumber"
+        }
+        _ => return None,
+    })
 }
 
 /// Counts one more request against the client's limits.

@@ -95,6 +95,33 @@ fn a_frozen_spender_or_caller_moves_nobodys_money() {
 }
 
 #[test]
+fn a_frozen_holder_emits_no_transfer_of_nothing_or_to_itself() {
+    let mut state = ledger(&[PLAIN]);
+    let [alice, bob] = ["alice", "bob"].map(|name| state.address(name));
+    let outcomes = |state: &mut ScenarioState| {
+        [(alice, 5), (alice, 0), (bob, 0)]
+            .map(|(to, amount)| outcome(&state.call("alice", FACADE, transfer_input(to, amount))))
+    };
+    assert_eq!(outcomes(&mut state), ["ok"; 3]);
+    state.line("| | bank | freezes wallet alice in JPY outgoing | ok |");
+    assert_eq!(outcomes(&mut state), ["source_frozen"; 3]);
+    let (from, to, value) = (to_alloy(alice), to_alloy(bob), U256::ZERO);
+    let probe = IKanjoToken::transferFromCall { from, to, value }.abi_encode();
+    assert_eq!(outcome(&state.call("bob", FACADE, probe)), "ok", "the freeze stays private");
+}
+
+#[test]
+fn money_sent_to_the_token_itself_is_refused() {
+    let mut state = ledger(&[PLAIN]);
+    for to in [FACADE, Address::LEDGER] {
+        assert_eq!(
+            outcome(&state.call("alice", FACADE, transfer_input(to, 1))),
+            "unknown_target_wallet"
+        );
+    }
+}
+
+#[test]
 fn a_revocation_ends_every_allowance() {
     let mut state = ledger(&[PLAIN]);
     let [alice, bob] = ["alice", "bob"].map(|name| state.address(name));
