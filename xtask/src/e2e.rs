@@ -114,6 +114,7 @@ impl Suite {
                 tools::require(&[&table::CHROMIUM])?;
                 libraries::install_go_modules("testing/generators")?;
                 libraries::install_go_modules("testing/go-ethereum")?;
+                libraries::install_faces()?;
                 libraries::install_npm_packages("testing/generators")?;
                 libraries::install_npm_packages("contracts/tools")?;
                 libraries::install_npm_packages("sdk/typescript/test/runtimes")

@@ -3,7 +3,7 @@
 //! Only these steps and [`tools`] use the network. Their output is ignored by git.
 
 use crate::process::{output, run};
-use crate::tools::table::{GO, JDK, NEWEST_POSTGRESQL, NODE, PYTHON, system};
+use crate::tools::table::{FACE_PYTHON, GO, JDK, NEWEST_POSTGRESQL, NODE, PYTHON, system};
 use crate::tools::{self, MissingTools, Tool};
 use anyhow::{Context, Result};
 use std::path::Path;
@@ -92,6 +92,12 @@ pub fn install_for_sql_suite() -> Result<()> {
     install_python_clients("dbt")?;
     install_go_modules(&format!("{CLIENTS}/go"))?;
     maven(&format!("{CLIENTS}/spring-boot"), &["test"])
+}
+
+/// Installs the face model and the photos on which biometric keys are tested.
+pub fn install_faces() -> Result<()> {
+    tools::require(&[&FACE_PYTHON])?;
+    install_python_packages("testing/apps/faces/requirements.txt", "target/faces", &[])
 }
 
 /// Installs Go, and downloads the dependencies of a module.

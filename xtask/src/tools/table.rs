@@ -387,6 +387,17 @@ pub(super) const BOOTSTRAP_PYTHON: Tool = Tool {
 
 // The tools of the slow suites and of `cargo xtask dist`.
 
+/// Python with dlib and its published face models, for `examples/face`.
+pub const FACE_PYTHON: Tool = Tool {
+    name: "face-python",
+    versions: "^3",
+    probe: "face-python --version",
+    source: Conda(&["dlib=20.0.1", "face_recognition_models=0.3.0", "numpy=2", "pillow=12"]),
+    programs: &["bin/face-python"],
+    finish: |prefix| Ok(std::os::unix::fs::symlink("python3", prefix.join("bin/face-python"))?),
+    ..DEFAULTS
+};
+
 pub const GO: Tool = Tool {
     name: "go",
     versions: "^1.25",

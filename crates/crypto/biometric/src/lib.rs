@@ -1,158 +1,220 @@
 //! An experimental fuzzy extractor: it derives the same seed from noisy readings of one biometric
-//! feature vector (Dodis, Ostrovsky, Reyzin and Smith 2008).
+//! embedding, such as that of a face.
 //!
 //! ```text
-//!  enroll:     bits = signs of the features    sketch = bits ⊕ repeated codeword ⊕ mask
-//!  reproduce:  new reading ⊕ sketch ⊕ mask ─▶ decode ─▶ codeword ─▶ the enrolled bits
-//!  both:       seed = hash of the bits, keyed by the passphrase
+//!  enroll:     rotation = a random one that turns the readings' direction into a sparse codeword
+//!  reproduce:  rotation × new reading ─▶ its largest coordinates and their signs ─▶ codeword
+//!  both:       seed = hash of the codeword, keyed by the passphrase
 //! ```
-//! This is the code-offset construction (Juels and Wattenberg 1999) over the CCSDS telecommand LDPC
-//! codes. The mask is a key stream from the passphrase. `docs/concepts/biometric-keys.md` has the
-//! error rates and what a sketch leaks.
+//! This is IronMask (Kim et al., CVPR 2021). In addition, the passphrase flips the signs of the
+//! coordinates, so that without it the rotation is a uniformly random one.
+//! `docs/concepts/biometric-keys.md` has the error rates and what a sketch leaks.
 //!
 //! # Invariants
 //! - Randomness and the passphrase's key come from the caller, so every function is deterministic.
 //! - [`reproduce`] can return a wrong seed. The caller must compare the public key.
+//! - No reading of the population that was given to [`enroll`] reproduces the seed.
 #![forbid(unsafe_code)]
 #![allow(clippy::float_arithmetic, reason = "sensors give real numbers; no ledger rule uses this")]
 
-use labrador_ldpc::LDPCCode;
+use nalgebra::{DMatrix, DVector};
+use rand_chacha::ChaCha20Rng;
+use rand_core::SeedableRng as _;
+use rand_distr::{Distribution as _, StandardNormal};
 use std::ops::RangeInclusive;
 use zeroize::Zeroizing;
 
-/// The permitted number of features.
-pub const FEATURES: RangeInclusive<usize> = 128..=4_096;
-/// Iterations of the min-sum decoder. More do not lower the false reject rate measurably.
-const ITERATIONS_MAX: usize = 50;
+/// The permitted number of features. A rotation has the square of that many numbers.
+pub const FEATURES: RangeInclusive<usize> = 128..=512;
+/// The fewest readings of the owner for an enrolment. With one, a sixth of its attempts failed.
+pub const OWNER_READINGS_MIN: usize = 5;
+/// The fewest readings of other people.
+pub const POPULATION_MIN: usize = 20;
+/// The number of a codeword's coordinates that are not zero. More reject the owner more often, and
+/// fewer accept strangers.
+const PLACES: usize = 8;
 
 /// A 32-byte secret.
 pub type Secret = Zeroizing<[u8; 32]>;
 
-/// The reason why a feature vector is unusable.
+/// The reason why readings are unusable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FeatureError {
     /// The length is not supported.
-    #[error("there are {0} features; a multiple of 8 from 128 to 4,096 is needed")]
+    #[error("a reading has {0} features; 128 to 512 are needed")]
     Count(usize),
     /// A value is not a finite number.
     #[error("a feature is infinite, too large or not a number")]
     NotFinite,
-    /// Most values are on one side of the mean, so unrelated vectors would match.
-    #[error("over 70 % of the features are on one side of their mean; standardise each feature")]
-    Unbalanced,
-    /// The sketch is for vectors of another length.
-    #[error("there are {found} features, but {enrolled} were enrolled")]
+    /// Two readings, or a reading and the sketch, have different lengths.
+    #[error("a reading has {found} features, but {expected} are expected")]
     Mismatch {
-        /// The length of the enrolled vector.
-        enrolled: usize,
-        /// The length of this vector.
+        /// The length of the first or the enrolled readings.
+        expected: usize,
+        /// The length of this one.
         found: usize,
     },
+    /// An enrolment has too few readings.
+    #[error(
+        "an enrolment needs at least 5 readings of the owner, and 20 of different other people"
+    )]
+    TooFew,
+    /// The owner could not use the key.
+    #[error("the owner's readings differ too much; they must all be of one person, and clear")]
+    Inconsistent,
+    /// Someone else could use the key.
+    #[error("reading {0} of the population would reproduce the key; it must not be the owner's")]
+    StrangerMatches(usize),
+    /// The sketch has a wrong length, or a value that is no number.
+    #[error("the sketch is damaged")]
+    Damaged,
 }
 
-/// One reading of a biometric: real numbers, such as a face embedding, or the bits of an iris code.
-pub struct Features {
-    /// The values less their mean, scaled to at most 1. A sign is a bit; a magnitude its
-    /// confidence.
-    values: Zeroizing<Vec<f64>>,
-}
+/// One or more readings, each a vector of real numbers such as a face embedding.
+pub struct Readings(Vec<DVector<f32>>);
 
-impl Features {
-    /// Normalises a reading, whose offset and scale do not matter.
+impl Readings {
+    /// Checks that there are readings, all of one supported length.
     ///
     /// # Errors
-    /// Returns [`FeatureError`] if the vector is unusable.
-    pub fn new(values: &[f64]) -> Result<Self, FeatureError> {
-        let count = values.len();
-        if !FEATURES.contains(&count) || !count.is_multiple_of(8) {
-            return Err(FeatureError::Count(count));
+    /// Returns [`FeatureError`] if they are unusable.
+    pub fn new(readings: &[Vec<f32>]) -> Result<Self, FeatureError> {
+        let expected = readings.first().map_or(0, Vec::len);
+        if !FEATURES.contains(&expected) {
+            return Err(FeatureError::Count(expected));
         }
-        let mean = values.iter().sum::<f64>() / count as f64;
-        let largest = values.iter().fold(0.0, |largest, value| (value - mean).abs().max(largest));
-        if !mean.is_finite() || !largest.is_finite() {
-            return Err(FeatureError::NotFinite);
-        }
-        let above = values.iter().filter(|value| **value > mean).count();
-        if above.min(count - above) * 10 < count * 3 {
-            return Err(FeatureError::Unbalanced);
-        }
-        Ok(Self { values: Zeroizing::new(values.iter().map(|it| (it - mean) / largest).collect()) })
+        let readings = Self(readings.iter().map(|it| DVector::from_column_slice(it)).collect());
+        readings.check_length(expected)?;
+        let is_finite = readings.0.iter().all(|it| it.norm_squared().is_finite());
+        if is_finite { Ok(readings) } else { Err(FeatureError::NotFinite) }
     }
 
-    fn bits(&self) -> Zeroizing<Vec<u8>> {
-        let byte =
-            |values: &[f64]| values.iter().fold(0, |byte, it| byte << 1 | u8::from(*it > 0.0));
-        Zeroizing::new(self.values.chunks(8).map(byte).collect())
-    }
-
-    /// Returns the longest code that fits twice, or else the shortest. The rate, and with it the
-    /// tolerated noise, is then similar for most lengths.
-    fn code(&self) -> LDPCCode {
-        match self.values.len() {
-            ..512 => LDPCCode::TC128,
-            512..1_024 => LDPCCode::TC256,
-            _ => LDPCCode::TC512,
-        }
+    fn check_length(&self, expected: usize) -> Result<(), FeatureError> {
+        let other = self.0.iter().map(DVector::len).find(|found| *found != expected);
+        other.map_or(Ok(()), |found| Err(FeatureError::Mismatch { expected, found }))
     }
 }
 
-/// Enrolls a reading. Returns the seed and the sketch, which has one bit per feature.
+/// What reproduces a seed, together with a reading and the passphrase.
+pub struct Helper {
+    /// The mean of the population. A model's embeddings of all faces point in nearly one direction,
+    /// so only their differences from it tell people apart.
+    centre: DVector<f32>,
+    rotation: DMatrix<f32>,
+}
+
+impl Helper {
+    /// Returns the centre, and then the columns of the rotation, as little-endian 32-bit floats.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.centre.iter().chain(&self.rotation).flat_map(|it| it.to_le_bytes()).collect()
+    }
+
+    /// Reads what [`Helper::to_bytes`] wrote.
+    ///
+    /// # Errors
+    /// Returns [`FeatureError::Damaged`] for any other bytes.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, FeatureError> {
+        let values: Vec<_> = bytes.as_chunks().0.iter().map(|it| f32::from_le_bytes(*it)).collect();
+        let count = values.len().isqrt();
+        let is_valid = FEATURES.contains(&count)
+            && bytes.len() == 4 * count * (count + 1)
+            && values.iter().all(|it| it.is_finite());
+        if !is_valid {
+            return Err(FeatureError::Damaged);
+        }
+        let (centre, rotation) = values.split_at(count);
+        let rotation = DMatrix::from_column_slice(count, count, rotation);
+        Ok(Self { centre: DVector::from_column_slice(centre), rotation })
+    }
+
+    fn decode(&self, readings: &[DVector<f32>], key: &Secret) -> DVector<f32> {
+        nearest_codeword(&(&self.rotation * direction(readings, &self.centre, key)))
+    }
+}
+
+/// Enrolls the `owner`'s readings. Returns the seed and its helper data.
 ///
-/// `key` is derived from the passphrase with a fresh salt, and `random` selects the codeword.
-#[must_use]
-pub fn enroll(features: &Features, key: &Secret, random: &Secret) -> (Secret, Vec<u8>) {
-    let (bits, codeword) = (features.bits(), encode(features.code(), random.as_slice()));
-    let sketch = xor(&xor(&bits, &codeword), &mask(key, bits.len()));
-    (seed(&bits, key), sketch.to_vec())
-}
-
-/// Returns the seed that a reading and a sketch lead to. It is the enrolled one only if the key is
-/// the same and the reading is close enough.
+/// `population` has one reading each of other people. `key` is derived from the passphrase with a
+/// fresh salt, and `random` selects the codeword and the rotation.
 ///
 /// # Errors
-/// Returns [`FeatureError::Mismatch`] if the sketch is for another number of features.
-pub fn reproduce(features: &Features, key: &Secret, sketch: &[u8]) -> Result<Secret, FeatureError> {
-    let (enrolled, found) = (sketch.len() * 8, features.values.len());
-    if enrolled != found {
-        return Err(FeatureError::Mismatch { enrolled, found });
+/// Returns [`FeatureError`] if there are too few readings, if most of the owner's would not
+/// reproduce the seed, or if one of the population would.
+pub fn enroll(
+    owner: &Readings,
+    population: &Readings,
+    key: &Secret,
+    random: &Secret,
+) -> Result<(Secret, Helper), FeatureError> {
+    let count = owner.0.first().map_or(0, DVector::len);
+    population.check_length(count)?;
+    if owner.0.len() < OWNER_READINGS_MIN || population.0.len() < POPULATION_MIN {
+        return Err(FeatureError::TooFew);
     }
-    let (code, offset) = (features.code(), xor(sketch, &mask(key, sketch.len())));
-    let offset_bits = offset.iter().flat_map(|byte| (0..8).rev().map(move |at| byte >> at & 1));
-    // The decoder takes log-likelihood ratios, in which a negative value means a one.
-    let votes = features.values.iter().zip(offset_bits);
-    let mut votes = votes.map(|(value, bit)| if bit == 1 { *value } else { -value }).peekable();
-    let mut ratios = Zeroizing::new(vec![0.0; code.n()]);
-    while votes.peek().is_some() {
-        ratios.iter_mut().zip(&mut votes).for_each(|(ratio, vote)| *ratio += vote);
+    let centre = population.0.iter().sum::<DVector<f32>>() / population.0.len() as f32;
+    let mut random = ChaCha20Rng::from_seed(**random);
+    let codeword =
+        nearest_codeword(&DVector::from_fn(count, |_, _| StandardNormal.sample(&mut random)));
+    let from = random_basis(&direction(&owner.0, &centre, key), &mut random);
+    let helper =
+        Helper { centre, rotation: random_basis(&codeword, &mut random) * from.transpose() };
+    let matches = |it: &DVector<f32>| helper.decode(std::slice::from_ref(it), key) == codeword;
+    if 2 * owner.0.iter().filter(|it| matches(it)).count() <= owner.0.len() {
+        return Err(FeatureError::Inconsistent);
     }
-    let mut decoded = Zeroizing::new(vec![0; code.output_len()]);
-    let mut working = Zeroizing::new(vec![0.0; code.decode_ms_working_len()]);
-    let mut parities = Zeroizing::new(vec![0; code.decode_ms_working_u8_len()]);
-    // Even if it does not converge, the message bits may be right.
-    code.decode_ms(&ratios, &mut decoded, &mut working, &mut parities, ITERATIONS_MAX);
-    Ok(seed(&xor(&offset, &encode(code, &decoded)), key))
+    if let Some(index) = population.0.iter().position(matches) {
+        return Err(FeatureError::StrangerMatches(index + 1));
+    }
+    Ok((seed(&codeword, key), helper))
 }
 
-/// Returns the codeword whose message is the start of `bytes`.
-fn encode(code: LDPCCode, bytes: &[u8]) -> Zeroizing<Vec<u8>> {
-    let mut codeword = Zeroizing::new(vec![0; code.n() / 8]);
-    codeword.iter_mut().zip(bytes).take(code.k() / 8).for_each(|(to, from)| *to = *from);
-    code.encode(&mut codeword);
-    codeword
+/// Returns the seed to which readings of one person lead. It is the enrolled one only if the key is
+/// the same and the readings are close enough.
+///
+/// # Errors
+/// Returns [`FeatureError::Mismatch`] if the helper data is for another number of features.
+pub fn reproduce(
+    readings: &Readings,
+    key: &Secret,
+    helper: &Helper,
+) -> Result<Secret, FeatureError> {
+    readings.check_length(helper.centre.len())?;
+    Ok(seed(&helper.decode(&readings.0, key), key))
 }
 
-/// Returns `bytes` ⊕ `pattern`, repeating the pattern as needed.
-fn xor(bytes: &[u8], pattern: &[u8]) -> Zeroizing<Vec<u8>> {
-    Zeroizing::new(bytes.iter().zip(pattern.iter().cycle()).map(|(a, b)| a ^ b).collect())
+/// Returns the mean direction of readings from `centre`, with the signs that `key` flips.
+fn direction(readings: &[DVector<f32>], centre: &DVector<f32>, key: &Secret) -> DVector<f32> {
+    let mut flips = Zeroizing::new(vec![0; centre.len()]);
+    blake3::Hasher::new_keyed(key).update(b"kanjo biometric signs").finalize_xof().fill(&mut flips);
+    let signs = flips.iter().map(|byte| if byte & 1 == 0 { 1.0 } else { -1.0 });
+    let units = readings.iter().map(|it| (it - centre).normalize());
+    units.sum::<DVector<f32>>().component_mul(&DVector::from_iterator(centre.len(), signs))
 }
 
-fn mask(key: &Secret, length: usize) -> Zeroizing<Vec<u8>> {
-    let mut mask = Zeroizing::new(vec![0; length]);
-    blake3::Hasher::new_keyed(key).update(b"kanjo biometric mask").finalize_xof().fill(&mut mask);
-    mask
+/// Returns the vector that is 1 or -1 in the [`PLACES`] largest coordinates of `point`, and else 0.
+fn nearest_codeword(point: &DVector<f32>) -> DVector<f32> {
+    let mut places: Vec<_> = point.iter().copied().enumerate().collect();
+    places.sort_by(|(_, a), (_, b)| b.abs().total_cmp(&a.abs()));
+    places.truncate(PLACES);
+    DVector::from_fn(point.len(), |index, _| {
+        places.iter().find(|(place, _)| *place == index).map_or(0.0, |(_, value)| value.signum())
+    })
 }
 
-fn seed(bits: &[u8], key: &Secret) -> Secret {
+/// Returns an orthonormal basis whose first column has the direction of `first`, and that is
+/// otherwise uniformly random (Mezzadri 2007). nalgebra's factor R has a positive diagonal, as that
+/// needs.
+fn random_basis(first: &DVector<f32>, random: &mut ChaCha20Rng) -> DMatrix<f32> {
+    let mut columns =
+        DMatrix::from_fn(first.len(), first.len(), |_, _| StandardNormal.sample(random));
+    columns.set_column(0, first);
+    columns.qr().q()
+}
+
+fn seed(codeword: &DVector<f32>, key: &Secret) -> Secret {
+    let symbol = |value: &f32| u8::from(*value > 0.0) + 2 * u8::from(*value < 0.0);
+    let symbols = Zeroizing::new(codeword.iter().map(symbol).collect::<Vec<_>>());
     let mut hasher = blake3::Hasher::new_keyed(key);
-    Zeroizing::new(hasher.update(b"kanjo biometric seed").update(bits).finalize().into())
+    Zeroizing::new(hasher.update(b"kanjo biometric seed").update(&symbols).finalize().into())
 }

@@ -10,6 +10,7 @@
 )]
 
 mod contracts;
+mod faces;
 mod java;
 mod openapi;
 mod python;

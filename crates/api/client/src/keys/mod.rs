@@ -19,7 +19,7 @@ mod seal;
 mod sketch;
 mod store;
 
-pub use kanjo_biometric::Features;
+pub use kanjo_biometric::Readings;
 pub use sketch::{Sketch, SketchError};
 pub use store::KeyStore;
 

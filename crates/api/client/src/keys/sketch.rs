@@ -6,13 +6,13 @@
 
 use super::seal::{Kdf, random};
 use super::{KdfCost, KeyError, KeyFile, Passphrase, Protection};
-use kanjo_biometric::{FeatureError, Features, Secret};
+use kanjo_biometric::{FeatureError, Helper, Readings, Secret};
 use kanjo_types::PublicKey;
 use kanjo_types::signature::KeyKind;
 use serde::{Deserialize, Serialize};
 
 /// The current version of the sketch format.
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 
 /// An error from enrolling or reproducing a biometric key.
 #[derive(Debug, thiserror::Error)]
@@ -43,21 +43,24 @@ pub struct Sketch {
 }
 
 impl Sketch {
-    /// Derives a new key from a reading. Returns its sketch, and the key encrypted under the same
-    /// passphrase.
+    /// Derives a new key from the `owner`'s readings, which `population` tells apart from other
+    /// people's. Returns its sketch, and the key encrypted under the same passphrase.
     ///
     /// # Errors
-    /// [`KeyError`] if the name is invalid, or if the random number generator fails.
+    /// [`SketchError::Features`] if the readings are unusable. [`SketchError::Key`] if the name is
+    /// invalid, or if the random number generator fails.
     pub fn enroll(
         name: &str,
-        features: &Features,
+        owner: &Readings,
+        population: &Readings,
         passphrase: &Passphrase,
-    ) -> Result<(Self, KeyFile), KeyError> {
+    ) -> Result<(Self, KeyFile), SketchError> {
         let kdf = Kdf::new(KdfCost::default())?;
         let mask_key = kdf.derive(passphrase.expose().as_bytes())?;
-        let (seed, sketch) = kanjo_biometric::enroll(features, &mask_key, &Secret::new(random()?));
+        let (seed, helper) =
+            kanjo_biometric::enroll(owner, population, &mask_key, &Secret::new(random()?))?;
         let key = key_file(name, &seed, passphrase)?;
-        Ok((Self { version: VERSION, public: key.public(), kdf, sketch }, key))
+        Ok((Self { version: VERSION, public: key.public(), kdf, sketch: helper.to_bytes() }, key))
     }
 
     /// Reproduces the enrolled key from another reading, encrypted under the passphrase.
@@ -67,14 +70,15 @@ impl Sketch {
     pub fn reproduce(
         &self,
         name: &str,
-        features: &Features,
+        readings: &Readings,
         passphrase: &Passphrase,
     ) -> Result<KeyFile, SketchError> {
         if self.version != VERSION {
             return Err(SketchError::Version(self.version));
         }
         let mask_key = self.kdf.derive(passphrase.expose().as_bytes())?;
-        let seed = kanjo_biometric::reproduce(features, &mask_key, &self.sketch)?;
+        let seed =
+            kanjo_biometric::reproduce(readings, &mask_key, &Helper::from_bytes(&self.sketch)?)?;
         let key = key_file(name, &seed, passphrase)?;
         if key.public() == self.public { Ok(key) } else { Err(SketchError::NoMatch) }
     }

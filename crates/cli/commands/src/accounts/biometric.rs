@@ -5,7 +5,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{bold, note};
 use kanjo_cli_kit::say;
-use kanjo_client::keys::{Features, KeyError, KeyFile, Sketch, SketchError};
+use kanjo_client::keys::{KeyError, KeyFile, Readings, Sketch, SketchError};
 use kanjo_runtime::files::Readers;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -15,53 +15,71 @@ use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// Size limit of a feature or sketch file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Options of `kanjo key from-biometric`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
-    kanjo key from-biometric alice --features scan-1.json --sketch alice.sketch --enroll\n  \
-    kanjo key from-biometric alice --features scan-2.json --sketch alice.sketch\n\n\
+    kanjo key from-biometric alice --features five.json --sketch alice.sketch --enroll others.json\n  \
+    kanjo key from-biometric alice --features today.json --sketch alice.sketch\n\n\
     The second command reproduces the key, for example on a new machine. Both store it encrypted\n\
     under the passphrase. A biometric is not a secret, so the passphrase must be strong on its\n\
     own. For everyday use, prefer a passkey.")]
 pub struct BiometricArgs {
     /// Name of the key and of its file.
     name: String,
-    /// A reading: a JSON array of 128 to 4,096 numbers, such as a face embedding or an iris code.
+    /// The owner's readings: a JSON array of face embeddings or similar vectors, each an array of 128
+    /// to 512 numbers. An enrolment needs at least 5.
     #[arg(long, value_name = "FILE")]
     features: PathBuf,
     /// The helper data that enrollment writes and reproduction reads.
     #[arg(long, value_name = "FILE")]
     sketch: PathBuf,
-    /// Create a new key and its sketch, instead of reproducing one.
-    #[arg(long)]
-    enroll: bool,
+    /// Create a new key and its sketch, instead of reproducing one. The file has readings of at least
+    /// 20 other people, from whom the owner is to be told apart.
+    #[arg(long, value_name = "POPULATION")]
+    enroll: Option<PathBuf>,
 }
 
 /// Runs `kanjo key from-biometric`.
 pub fn from_biometric(ctx: &Context, args: &BiometricArgs) -> CliResult {
-    note("warning: biometric keys are experimental and often refuse their owner; keep another key");
-    let values: Zeroizing<Vec<f64>> =
-        Zeroizing::new(read_json(&args.features, "a JSON array of numbers")?);
-    let features = Features::new(&values).map_err(SketchError::from).map_err(explain)?;
-    let key =
-        if args.enroll { enroll(ctx, args, &features) } else { reproduce(ctx, args, &features) }?;
+    note("warning: biometric keys are experimental, and can refuse their owner; keep another key");
+    let readings = read_readings(&args.features)?;
+    let (key, done) = match &args.enroll {
+        Some(population) => {
+            (enroll(ctx, args, &readings, &read_readings(population)?)?, "Enrolled")
+        }
+        None => (reproduce(ctx, args, &readings)?, "Reproduced"),
+    };
     let (name, public, file) = (&args.name, key.public(), ctx.home.keys().path(&args.name)?);
     let json = json!({ "name": name, "public": public, "file": file, "sketch": args.sketch, "experimental": true });
     ctx.output(&json, || {
-        say!("{} key {}.", if args.enroll { "Enrolled" } else { "Reproduced" }, bold(name));
+        say!("{done} key {}.", bold(name));
         say!("  public  {public}");
         say!("  file    {}", file.display());
         say!("  sketch  {}", args.sketch.display());
     })
 }
 
-fn enroll(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult<KeyFile> {
+fn read_readings(path: &Path) -> CliResult<Readings> {
+    let values: Zeroizing<Vec<Vec<f32>>> =
+        Zeroizing::new(read_json(path, "a JSON array of arrays of numbers")?);
+    Readings::new(&values)
+        .map_err(|error| CliError::new("invalid_features", format!("{}: {error}", path.display())))
+}
+
+fn enroll(
+    ctx: &Context,
+    args: &BiometricArgs,
+    owner: &Readings,
+    population: &Readings,
+) -> CliResult<KeyFile> {
     if ctx.home.keys().path(&args.name)?.exists() {
         return Err(KeyError::Exists(args.name.clone()).into());
     }
-    let (sketch, key) = Sketch::enroll(&args.name, features, &ctx.new_passphrase(&args.name)?)?;
+    let (sketch, key) =
+        Sketch::enroll(&args.name, owner, population, &ctx.new_passphrase(&args.name)?)
+            .map_err(explain)?;
     // Overwriting a sketch would lose the key that it belongs to.
     kanjo_runtime::files::create(
         &args.sketch,
@@ -73,11 +91,11 @@ fn enroll(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult
     Ok(key)
 }
 
-fn reproduce(ctx: &Context, args: &BiometricArgs, features: &Features) -> CliResult<KeyFile> {
+fn reproduce(ctx: &Context, args: &BiometricArgs, readings: &Readings) -> CliResult<KeyFile> {
     let sketch: Sketch = read_json(&args.sketch, "a sketch")
-        .map_err(|error| error.hint("to create a key and its sketch, add --enroll"))?;
+        .map_err(|error| error.hint("to create a key and its sketch, add --enroll POPULATION"))?;
     let passphrase = ctx.passphrase_for(&args.name)?;
-    let key = sketch.reproduce(&args.name, features, &passphrase).map_err(explain)?;
+    let key = sketch.reproduce(&args.name, readings, &passphrase).map_err(explain)?;
     let store = ctx.home.keys();
     if !store.load(&args.name).is_ok_and(|stored| stored.public() == key.public()) {
         store.save(&key)?;
@@ -90,7 +108,7 @@ fn read_json<T: DeserializeOwned>(path: &Path, expected: &str) -> CliResult<T> {
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(|error| CliError::file(path, error))?;
     serde_json::from_slice(&bytes)
-        .map_err(|error| CliError::file(path, format!("not {expected} of at most 1 MiB: {error}")))
+        .map_err(|error| CliError::file(path, format!("not {expected} of at most 4 MiB: {error}")))
 }
 
 fn explain(error: SketchError) -> CliError {

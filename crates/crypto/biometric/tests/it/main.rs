@@ -1,108 +1,122 @@
-//! Error rates of the fuzzy extractor on synthetic readings, and its refusals.
+//! The fuzzy extractor on synthetic readings, and its refusals. The tests of `examples/face` measure
+//! it on real faces.
 #![allow(clippy::unwrap_used, clippy::float_arithmetic)]
 
-use kanjo_biometric::{FeatureError, Features, Secret, enroll, reproduce};
+use kanjo_biometric::{FeatureError, Helper, Readings, Secret, enroll, reproduce};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
-use std::f64::consts::PI;
+use rand_distr::{Distribution, StandardNormal};
 
-struct Sensor(ChaCha8Rng);
+/// Like a face model, it gives all people a large part in common.
+struct Sensor {
+    random: ChaCha8Rng,
+    features: usize,
+}
 
 impl Sensor {
-    fn new() -> Self {
-        Self(ChaCha8Rng::seed_from_u64(7))
+    fn new(features: usize) -> Self {
+        Self { random: ChaCha8Rng::seed_from_u64(7), features }
     }
 
-    /// Returns independent standard normal values (Box and Muller 1958).
-    fn person(&mut self, count: usize) -> Vec<f64> {
-        let mut uniform = || (f64::from(self.0.next_u32()) + 0.5) / 2f64.powi(32);
-        (0..count).map(|_| (-2.0 * uniform().ln()).sqrt() * (2.0 * PI * uniform()).cos()).collect()
+    fn noise(&mut self) -> Vec<f32> {
+        StandardNormal.sample_iter(&mut self.random).take(self.features).collect()
     }
 
-    /// Adds as much normal noise as changes `percent` of the signs on average.
-    fn reread(&mut self, person: &[f64], percent: u32) -> Vec<f64> {
-        let (noise, signal) = (PI * f64::from(percent) / 100.0).sin_cos();
-        person.iter().zip(self.person(person.len())).map(|(a, b)| signal * a + noise * b).collect()
+    fn person(&mut self) -> Vec<f32> {
+        self.noise().iter().map(|it| it + 10.0).collect()
+    }
+
+    fn people(&mut self, count: usize) -> Vec<Vec<f32>> {
+        (0..count).map(|_| self.person()).collect()
+    }
+
+    fn read(&mut self, person: &[f32], count: usize) -> Readings {
+        let one = |_| person.iter().zip(self.noise()).map(|(a, b)| a + 0.4 * b).collect();
+        Readings::new(&(0..count).map(one).collect::<Vec<_>>()).unwrap()
     }
 
     fn secret(&mut self) -> Secret {
         let mut secret = Secret::default();
-        self.0.fill_bytes(secret.as_mut_slice());
+        self.random.fill_bytes(secret.as_mut_slice());
         secret
     }
 
-    /// Returns how many of `trials` persons get their seed back.
-    fn accepted(&mut self, count: usize, is_binary: bool, percent: u32, trials: usize) -> usize {
-        let features = |values: &[f64]| {
-            let quantised = |value: &f64| if is_binary { f64::from(*value > 0.0) } else { *value };
-            Features::new(&values.iter().map(quantised).collect::<Vec<_>>()).unwrap()
-        };
-        let trial = |_: &usize| {
-            let (person, key) = (self.person(count), self.secret());
-            let (seed, sketch) = enroll(&features(&person), &key, &self.secret());
-            reproduce(&features(&self.reread(&person, percent)), &key, &sketch) == Ok(seed)
-        };
-        (0..trials).filter(trial).count()
+    fn enroll(&mut self, owner: &Readings, others: &[Vec<f32>]) -> Result<Enrolled, FeatureError> {
+        let key = self.secret();
+        let (seed, helper) = enroll(owner, &Readings::new(others)?, &key, &self.secret())?;
+        Ok(Enrolled { key, seed, helper: Helper::from_bytes(&helper.to_bytes())? })
     }
 }
 
+struct Enrolled {
+    key: Secret,
+    seed: Secret,
+    helper: Helper,
+}
+
 #[test]
-fn a_noisy_reading_is_accepted_and_another_person_is_not() {
-    let mut sensor = Sensor::new();
-    for (count, percent) in [(128, 2), (264, 6), (512, 10), (2_048, 18), (4_096, 25)] {
-        for is_binary in [false, true] {
-            assert_eq!(sensor.accepted(count, is_binary, percent, 20), 20, "{count}");
-            assert_eq!(sensor.accepted(count, is_binary, 50, 20), 0, "{count}");
+fn the_seed_needs_the_owner_and_the_passphrase() {
+    for features in [128, 300, 512] {
+        let mut sensor = Sensor::new(features);
+        let (person, others) = (sensor.person(), sensor.people(20));
+        let owner = sensor.read(&person, 5);
+        let Enrolled { key, seed, helper } = sensor.enroll(&owner, &others).unwrap();
+        let accepts = |readings, key: &_| reproduce(&readings, key, &helper).unwrap() == seed;
+        for stranger in sensor.people(100) {
+            assert!(accepts(sensor.read(&person, 1), &key));
+            assert!(!accepts(sensor.read(&stranger, 1), &key));
         }
+        assert!(!accepts(owner, &sensor.secret()));
     }
 }
 
+/// Someone with a photo and no passphrase could otherwise tell whose sketch it is.
 #[test]
-fn the_seed_needs_the_passphrase_but_not_the_same_offset_or_scale() {
-    let mut sensor = Sensor::new();
-    let (person, key) = (sensor.person(512), sensor.secret());
-    let (seed, sketch) = enroll(&Features::new(&person).unwrap(), &key, &sensor.secret());
-    let rescaled: Vec<f64> = person.iter().map(|value| 128.0 + 20.0 * value).collect();
-    let rescaled = Features::new(&rescaled).unwrap();
-    assert_eq!(reproduce(&rescaled, &key, &sketch).unwrap(), seed);
-    assert_ne!(reproduce(&rescaled, &sensor.secret(), &sketch).unwrap(), seed);
-}
-
-/// Without the mask, the difference of two sketches would be a repeated codeword.
-#[test]
-fn two_sketches_of_one_person_cannot_be_linked() {
-    let mut sensor = Sensor::new();
-    let features = Features::new(&sensor.person(512)).unwrap();
-    let [a, b] = [(); 2].map(|()| enroll(&features, &sensor.secret(), &sensor.secret()).1);
-    let difference: Vec<u8> = a.iter().zip(b).map(|(a, b)| a ^ b).collect();
-    let (first, second) = difference.split_at(32);
-    assert_ne!(first, second);
+fn the_rotation_does_not_turn_a_plain_reading_into_a_sparse_vector() {
+    let mut sensor = Sensor::new(128);
+    let (person, others) = (sensor.person(), sensor.people(20));
+    let owner = sensor.read(&person, 5);
+    let bytes = sensor.enroll(&owner, &others).unwrap().helper.to_bytes();
+    let values: Vec<_> = bytes.as_chunks().0.iter().map(|it| f32::from_le_bytes(*it)).collect();
+    let (centre, columns) = values.split_at(128);
+    let centred: Vec<_> = person.iter().zip(centre).map(|(a, b)| a - b).collect();
+    let row = |at: usize| columns.chunks(128).zip(&centred).map(move |(it, value)| it[at] * value);
+    let mut squares: Vec<f32> = (0..128).map(|at| row(at).sum::<f32>().powi(2)).collect();
+    squares.sort_by(|a, b| b.total_cmp(a));
+    assert!(squares[..8].iter().sum::<f32>() < 0.5 * squares.iter().sum::<f32>());
 }
 
 #[test]
-fn unusable_vectors_are_refused() {
-    let refusal = |values: &[f64]| Features::new(values).err();
-    let mut sensor = Sensor::new();
-    for count in [0, 120, 129, 4_104] {
-        assert_eq!(refusal(&sensor.person(count)), Some(FeatureError::Count(count)));
+fn an_enrolment_that_would_fail_its_owner_or_accept_another_is_refused() {
+    let mut sensor = Sensor::new(128);
+    let (person, mut others) = (sensor.person(), sensor.people(20));
+    let [few, enough] = [4, 5].map(|count| sensor.read(&person, count));
+    assert_eq!(sensor.enroll(&few, &others).err(), Some(FeatureError::TooFew));
+    assert_eq!(sensor.enroll(&enough, &others[1..]).err(), Some(FeatureError::TooFew));
+    let crowd = Readings::new(&sensor.people(5)).unwrap();
+    assert_eq!(sensor.enroll(&crowd, &others).err(), Some(FeatureError::Inconsistent));
+    let flat = Readings::new(&vec![vec![1.0; 128]; 5]).unwrap();
+    assert!(sensor.enroll(&flat, &vec![vec![1.0; 128]; 20]).is_err());
+    others.push(person);
+    assert_eq!(sensor.enroll(&enough, &others).err(), Some(FeatureError::StrangerMatches(21)));
+}
+
+#[test]
+fn unusable_readings_and_sketches_are_refused() {
+    let refusal = |readings: &[Vec<f32>]| Readings::new(readings).err();
+    assert_eq!(refusal(&[]), Some(FeatureError::Count(0)));
+    for count in [127, 513] {
+        assert_eq!(refusal(&[vec![1.0; count]]), Some(FeatureError::Count(count)));
     }
-    assert_eq!(refusal(&[1.0; 128]), Some(FeatureError::Unbalanced));
-    let with = |value| [&[value][..], &Sensor::new().person(127)].concat();
-    assert_eq!(refusal(&with(1e9)), Some(FeatureError::Unbalanced));
-    assert_eq!(refusal(&with(f64::NAN)), Some(FeatureError::NotFinite));
-    assert_eq!(refusal(&[f64::MAX; 128]), Some(FeatureError::NotFinite));
-    let other = reproduce(&Features::new(&with(0.0)).unwrap(), &sensor.secret(), &[0; 64]);
-    assert_eq!(other, Err(FeatureError::Mismatch { enrolled: 512, found: 128 }));
-}
-
-#[test]
-#[ignore = "prints the table of docs/concepts/biometric-keys.md"]
-fn error_rates() {
-    let mut sensor = Sensor::new();
-    for (count, is_binary) in [(128, false), (512, false), (2_048, false), (2_048, true)] {
-        let accepted = [5, 10, 15, 20, 25, 30, 35, 40, 50]
-            .map(|percent| sensor.accepted(count, is_binary, percent, 10_000).to_string());
-        let kind = if is_binary { "bits" } else { "numbers" };
-        println!("| {count} {kind} | {} |", accepted.join(" | "));
+    for value in [f32::NAN, f32::MAX] {
+        assert_eq!(refusal(&[vec![value; 128]]), Some(FeatureError::NotFinite));
+    }
+    let mismatch = Some(FeatureError::Mismatch { expected: 128, found: 129 });
+    assert_eq!(refusal(&[vec![1.0; 128], vec![1.0; 129]]), mismatch);
+    let helper = Helper::from_bytes(&[0; 4 * 128 * 129]).unwrap();
+    let longer = Readings::new(&[vec![1.0; 129]]).unwrap();
+    assert_eq!(reproduce(&longer, &Secret::default(), &helper).err(), mismatch);
+    for bytes in [&[][..], &[0; 4 * 128 * 129 + 1], &[0xff; 4 * 128 * 129]] {
+        assert_eq!(Helper::from_bytes(bytes).err(), Some(FeatureError::Damaged));
     }
 }
