@@ -45,14 +45,12 @@ fn sum(amounts: impl Iterator<Item = Amount>) -> Amount {
     Amount(amounts.fold(0, |sum: u128, amount| sum.saturating_add(amount.0)))
 }
 
-/// Returns the postings with which a transaction captured a hold. Of a payment between banks, that
-/// is the payee's leg, which can be refunded.
+/// Returns the postings with which a transaction captured a hold. A payment between banks has two.
 fn captures(
     transaction: &StoredTransaction,
     id: PendingId,
 ) -> impl Iterator<Item = (u32, &Posting)> {
-    let is_capture = move |it: &Posting| it.item == Some(Item::Pending(id));
-    transaction.payments().filter(move |(_, it)| is_capture(it) && it.to.other_token().is_none())
+    transaction.payments().filter(move |(_, it)| it.item == Some(Item::Pending(id)))
 }
 
 /// Returns the steps that these versions of a hold made.
@@ -64,7 +62,8 @@ fn hold_steps(versions: &[RowVersion]) -> Vec<PaymentStep> {
         let unknown = if record.version() <= 1 { Amount::ZERO } else { hold.amount };
         let (before, expires_ms) =
             previous.map_or((unknown, hold.expires_ms), |it| (it.amount, it.expires_ms));
-        let paid = sum(captures(transaction, hold.id).map(|(_, it)| it.amount)).0;
+        let paid = captures(transaction, hold.id).filter(|(_, it)| it.token == hold.token);
+        let paid = sum(paid.map(|(_, it)| it.amount)).0;
         let uncaptured = hold.amount.0 - hold.captured.0;
         let end = match hold.status {
             PendingStatus::Expired => PaymentStepKind::Expired,
@@ -243,8 +242,13 @@ impl TransactionReader<'_> {
             return Ok(None);
         };
         let mut drafts = Vec::new();
+        let reads_payee =
+            self.viewer.may_read_wallet(&LedgerRows(&self.reader.ledger.read()), hold.to);
         for RowVersion { transaction, .. } in &versions {
-            let paid = captures(transaction, hold.id);
+            // Of two legs, the client gets the payee's if it reads the payee, who can refund it.
+            let paid = captures(transaction, hold.id).filter(|(number, it)| {
+                transaction.other_leg(*number).is_none() || it.to.wallet().is_some() == reads_payee
+            });
             drafts.extend(
                 paid.filter_map(|(number, it)| self.payment_draft(transaction, number, it)),
             );

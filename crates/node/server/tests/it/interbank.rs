@@ -14,8 +14,8 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::Policy;
 use kanjo_types::record::RowKey;
-use kanjo_types::transaction::CreateToken;
-use kanjo_types::{Amount, Operation, PaymentId, ResultCode, SignedAmount, TokenId};
+use kanjo_types::transaction::{CreateToken, Reserve};
+use kanjo_types::{Amount, Operation, PaymentId, PendingId, ResultCode, SignedAmount, TokenId};
 
 /// The payee's token, and the one in which wallets 0 and 3 settle. The payer's is `EUR`.
 const OTHER: TokenId = TokenId(4);
@@ -214,4 +214,30 @@ fn a_dry_run_has_one_movement_and_hides_the_banks_limit_from_a_customer() {
     it.run(0, [action(freeze, Vec::new())]);
     assert_eq!(tried(admin, 100), (ResultCode::WalletUnavailable, true, vec![2, 2]));
     assert_eq!(tried(payer, 100), (ResultCode::Ok, false, vec![2, 2]));
+}
+
+#[test]
+fn a_capture_at_another_bank_counts_once_and_is_shown_in_each_partys_token() {
+    let it = start(SettlementMode::Netting);
+    let [from, to] = [PAYER, PAYEE].map(|user| it.bank.ledger.wallets[user]);
+    let hold = Operation::Reserve(Reserve {
+        token: EUR,
+        from,
+        to,
+        amount: Amount(1_000),
+        expires_ms: kanjo_client::now_ms() + 600_000,
+        agent: None,
+        linked: false,
+        reference: String::new(),
+        tolerance: Amount::ZERO,
+    });
+    let pending = PendingId::derive(it.run(PAYER, [hold]), 0, 0);
+    it.run(PAYEE, [Operation::Post { pending, amount: Some(Amount(400)), keep_rest: true }]);
+    for (client, token) in [(it.customer(PAYER), EUR), (it.customer(PAYEE), OTHER)] {
+        let view = client.hold(pending).unwrap();
+        let steps = view.timeline.iter().map(|it| (it.kind.name(), it.amount.0));
+        assert_eq!(Vec::from_iter(steps), [("held", 1_000), ("captured", 400)]);
+        let tokens = view.payments.iter().map(|id| client.payment(*id).unwrap().token);
+        assert_eq!(Vec::from_iter(tokens), [token]);
+    }
 }

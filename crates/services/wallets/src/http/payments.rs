@@ -98,7 +98,7 @@ pub(super) struct Payment {
     token: String,
     /// The symbol of the token of the payer's bank, if that is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    payer_token: Option<String>,
+    pub payer_token: Option<String>,
     /// The symbol of the token of the payee's bank, if that is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     payee_token: Option<String>,

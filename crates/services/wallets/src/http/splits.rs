@@ -139,13 +139,16 @@ impl Manager {
 
     /// Describes the split that one of the manager's transactions made.
     fn split_of(&self, receipt: &Receipt) -> Result<Split> {
-        let (payments, debits): (_, Vec<_>) =
+        let (payments, debits): (Vec<_>, Vec<_>) =
             self.payments_in(receipt.id, |_| true)?.into_iter().unzip();
         let first = debits.first().ok_or_else(|| unexpected(receipt))?;
         let total = debits.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
+        // The first part can have arrived in the token of another bank.
+        let token = payments.first().and_then(|it| it.payer_token.clone());
+        let token = token.unwrap_or_else(|| first.symbol.clone());
         Ok(Split {
             id: PaymentId { transaction: receipt.id, posting: first.posting },
-            token: first.symbol.clone(),
+            token,
             amount: Decimal::new(total.ok_or_else(|| unexpected(receipt))?, first.decimals),
             payments,
             label: Label::of(&receipt.body),

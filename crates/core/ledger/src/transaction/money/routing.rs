@@ -15,8 +15,12 @@ use crate::transaction::money::Movement;
 use crate::work::ROW_SCANNED;
 use kanjo_types::interbank::{InterbankRecord, WalletBankRecord};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{TokenId, WalletId};
+
+/// How many of a wallet's tokens are examined for its bank, lowest numbers first. Anyone can issue
+/// a new token to a wallet, and must not thereby make a timer or a packet run out of work.
+const HELD_TOKENS_MAX: usize = 64;
 
 impl Transaction<'_> {
     /// Returns the token in which the payee of a movement is paid, unless it is the payer's.
@@ -40,13 +44,11 @@ impl Transaction<'_> {
         }
     }
 
+    /// Like a policy, a bank's first terms take effect from the next transaction.
     fn is_deposit_token(&self, token: TokenId) -> bool {
-        let (first, last) = RowKey::range_of_token(token);
-        let is_own =
-            |(_, it): &(_, Record)| matches!(it, Record::Interbank(it) if it.token == token);
-        self.may_have_rows(Table::InterbankAgreements)
-            && (self.committed().range(Table::InterbankAgreements, first, last).next().is_some()
-                || self.staged().any(is_own))
+        let (table, (first, last)) = (Table::InterbankAgreements, RowKey::range_of_token(token));
+        !self.committed().is_empty(table)
+            && self.committed().range(table, first, last).next().is_some()
     }
 
     /// Returns whether the bank of `token` has set terms for that of `other`.
@@ -79,28 +81,18 @@ impl Transaction<'_> {
     /// Returns the banks of a wallet: those that it names, in their order, or else those whose
     /// tokens it has held, in order of token number. The latter include a bank that has not yet
     /// answered the terms of `payer_token`.
-    fn banks_of(
-        &self,
-        wallet: WalletId,
-        payer_token: Option<TokenId>,
-    ) -> Result<Vec<TokenId>, ResultCode> {
+    fn banks_of(&self, wallet: WalletId, payer_token: Option<TokenId>) -> Vec<TokenId> {
         if let Some(named) = self.named_banks(wallet) {
-            return Ok(named.to_vec());
-        } else if !self.may_have_rows(Table::InterbankAgreements) {
-            return Ok(Vec::new());
+            return named.to_vec();
+        } else if self.committed().is_empty(Table::InterbankAgreements) {
+            return Vec::new();
         }
-        let recorded = self.committed().tokens_of(wallet).map(|token| (wallet, token));
-        let mut banks = Vec::new();
-        for (holder, token) in recorded.chain(self.staged_states()) {
-            self.charge_work(ROW_SCANNED)?;
-            let is_invited = || payer_token.is_some_and(|it| self.has_terms(it, token));
-            if holder == wallet && (self.is_deposit_token(token) || is_invited()) {
-                banks.push(token);
-            }
-        }
-        banks.sort_unstable();
-        banks.dedup();
-        Ok(banks)
+        let is_bank = |token: &TokenId| {
+            self.work().add(ROW_SCANNED);
+            self.is_deposit_token(*token)
+                || payer_token.is_some_and(|it| self.has_terms(it, *token))
+        };
+        self.committed().tokens_of(wallet).take(HELD_TOKENS_MAX).filter(is_bank).collect()
     }
 
     #[cold]
@@ -113,7 +105,7 @@ impl Transaction<'_> {
         if self.is_zone_wallet(payee) || self.is_contract_wallet(payee) {
             return Ok(None);
         }
-        let banks = self.banks_of(payee, Some(token))?;
+        let banks = self.banks_of(payee, Some(token));
         if let Some(other) = banks.iter().find(|other| self.has_terms(token, **other)) {
             return Ok(Some(*other));
         }
@@ -131,7 +123,7 @@ impl State {
     /// else those that it has held.
     #[must_use]
     pub fn banks_of(&self, wallet: WalletId) -> Vec<TokenId> {
-        self.read(|tx| tx.banks_of(wallet, None).unwrap_or_default())
+        self.read(|tx| tx.banks_of(wallet, None))
     }
 
     /// Like [`Transaction::names_other_bank`], between transactions.
