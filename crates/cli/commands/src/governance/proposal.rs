@@ -151,6 +151,19 @@ fn show(ctx: &Context, id: ActionId) -> CliResult {
     let reference = &record.reason.reference;
     let reference = if reference.is_empty() { String::new() } else { format!(", \"{reference}\"") };
     say!("  reason  {}{reference}", record.reason.code);
+    // The action names a whole payment only by its id, but an officer must see what it approves.
+    let labels = Labels::of(&session);
+    for id in record.action.payments() {
+        let text = match session.client.movement(id) {
+            Ok(it) => {
+                let sides = [it.from, it.to].map(|it| it.map(|it| session.wallet_label(it)));
+                let [from, to] = sides.map(|it| it.unwrap_or_else(|| "no wallet".to_owned()));
+                format!("{} from {from} to {to}, says the node", labels.money(it.token, it.amount))
+            }
+            Err(error) => format!("cannot be read: {error}"),
+        };
+        say!("  payment {id}: {text}");
+    }
     if let Some(user) = record.rejected_by {
         say!("  rejected by {}", session.user_label(user));
     }

@@ -2,6 +2,7 @@
 
 use super::processes::Bank;
 use super::{App, assert_includes, each, funding, invoice, kanjo, split, start, with, yen};
+use kanjo_apps::output;
 use serde_json::{Value, json};
 
 fn order(body: Value, number: &str) -> Value {
@@ -180,6 +181,9 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
         let proposed = app.post(path, path, body.clone());
         assert_eq!((proposed.status, &proposed.json()["status"]), (202, &json!("proposed")));
         let id = proposed.json()["id"].as_str().unwrap().to_owned();
+        let mut show = dev.command("kanjo");
+        let shown = output(show.args(["--home", "kanjo-dev/home", "action", "show", &id]));
+        assert_eq!(shown.contains("12.50 USD from"), path == "chargebacks", "{shown}");
         move |app: &App, path: &str| {
             kanjo(dev, &format!("action approve {id} --as operator"));
             assert_eq!(app.get(&format!("actions/{id}")).ok()["status"], "done");
