@@ -1,6 +1,6 @@
 //! Customers: create, list, show, update and close them; and their balances.
 
-use super::command::{Command, RequestBody, Rights};
+use super::command::{Command, RequestBody};
 use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
 use super::payee_names::Name;
 use super::{Api, unexpected};
@@ -274,13 +274,12 @@ pub(super) async fn update(
     command.run(plan, render).await
 }
 
-/// Names the bank of a customer or the treasury (scope `fund`). What the wallet is paid in another
-/// bank's token then arrives in that of its own, at par.
+/// Names the bank of a customer or the treasury. What the wallet is paid in another bank's token
+/// then arrives in that of its own, at par.
 #[utoipa::path(post, path = "/v1/bank", tag = "customers", operation_id = "set_bank",
     request_body = NewBank, responses((status = 200, description = "The bank.", body = NamedBank)))]
 pub(super) async fn set_bank(command: Command<NewBank>) -> Result<Response> {
-    let plan = |manager: &Manager, rights: Rights, request: NewBank| {
-        rights.require_fund("wallet")?;
+    let plan = |manager: &Manager, _, request: NewBank| {
         let party = manager.own_party(&request.wallet, "wallet")?;
         let tokens = request.tokens.iter().take(BANKS_MAX + 1).map(|it| Ok(manager.token(it)?.id));
         let tokens = tokens.collect::<Result<_>>().map_err(|it| it.field("tokens"))?;

@@ -55,6 +55,7 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/customers", SUBMIT),
     ("POST", "/v1/customers/{customer}", SUBMIT),
     ("POST", "/v1/customers/{customer}/close", SUBMIT),
+    ("POST", "/v1/bank", FUND),
     ("POST", "/v1/customers/{customer}/payee-name", SUBMIT),
     ("POST", "/v1/customers/{customer}/payee-name/erase", SUBMIT),
     ("POST", "/v1/top-ups", FUND),
