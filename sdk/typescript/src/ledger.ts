@@ -203,7 +203,7 @@ export const ResultCodeMessages = {
   hold_change_limit: "The hold was changed or partly captured 64 times; capture or release the rest.",
   excess_declined: "The capture above the hold was declined, or a later operation failed. The reason would reveal the payer's funds; capture at most what is on hold.",
   unknown_payment_request: "There is no such payment request, or it ended long ago.",
-  payment_request_mismatch: "The token, payee or amount is not that of the payment request.",
+  payment_request_mismatch: "The payee or amount is not that of the payment request, or the token is neither the request's nor that of a bank with terms for it.",
   payment_request_paid: "The payment request was already paid.",
   payment_request_cancelled: "The payee has cancelled the payment request.",
   payment_request_expired: "The payment request has expired; ask the payee for a new one.",
@@ -221,11 +221,11 @@ export const ResultCodeMessages = {
   books_changed: "Something was back-dated after the height at which this was computed; compute it again.",
   interest_accrued: "Interest was already paid on the wallet for this date or a later one; use a later date, or reverse that interest first.",
   date_too_early: "Interest cannot be dated before the last day of its period, nor a reversal before its payments.",
-  no_interbank_agreement: "The two tokens' banks have no agreement in force: both must enable terms with the same settlement token and mode, under which they can still settle.",
+  no_interbank_agreement: "The payee is at another bank, and the two have no agreement in force: both must enable terms with the same settlement token and mode, under which they can still settle.",
   interbank_limit: "The payer's bank would owe the payee's bank more than their limit; try again after they have settled.",
   settlement_failed: "The payer's bank cannot settle with the payee's bank at present.",
   interbank_mismatch: "Both banks' tokens and the settlement token must have the same decimal places, and a confidential netting must be in that token and have the bank as a member.",
-  interbank_outstanding: "The banks must settle what they owe each other before either changes the settlement token or mode.",
+  interbank_outstanding: "The banks must settle what they owe each other before either changes the settlement token or mode, or withdraws the prefunding of a debt.",
   invalid_settlement: "The settled total must be above the last confirmed one, and at most the total received.",
   zone_wallet_not_empty: "The zone wallet holds money; recall it before binding another home wallet.",
   interbank_unfunded: "The payer's bank has lent out its token, and its supply does not cover the payment. The bank must first issue against its own or borrowed funds.",
@@ -240,6 +240,8 @@ export const ResultCodeMessages = {
   change_conflict: "This would overwrite a change made since it was proposed, or an announced policy. Propose it again; to withdraw an announcement, set the policy that is in force.",
   already_imported: "Another import has covered some of these days of the wallet; leave them out.",
   already_captured: "The hold was already captured, and that payment stands.",
+  dated_interbank: "A payment to a customer of another bank cannot have a value date.",
+  not_prefundable: "Prefunding needs the mode netting, and a settlement token that cannot be seized.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -306,7 +308,7 @@ export const RefusalMessages = {
   invalid_category: "A category has 1 to 8 names joined by `:`, in at most 128 bytes. A name is not empty, and has no control characters and no spaces at its ends.",
   no_value_date: "A value date must be followed by transfers, splits, issuances, redemptions or interest payments, and by nothing else but their labels and conditions.",
   invalid_import: "An import needs 1 to 20,000 entries.",
-  invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106.",
+  invalid_interbank: "The two banks' tokens and the settlement token must all differ, and a limit is at most 2^106. A wallet names at most 8 different tokens as its bank's.",
   hidden_balance: "A contract read another customer's balance or allowance, or made a payment that depends on one and did not complete. Without the scope read-all, such a call has no outcome.",
   invalid_trial_balance: "A close needs the lines of its trial balance and their digest: in order, none twice or zero, and with equal debits and credits.",
   too_few_voters: "After this change, too few voters would be up with an allowed binary, and nothing could become final again. The field names the others. Bring them up, or allow their binary, first.",
@@ -392,8 +394,8 @@ export type RowKey = Hash;
 export const RowKey: c.Codec<RowKey> = Hash;
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements" | "wallet_banks";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null], ["wallet_banks", null]);
 
 /** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
 export type Condition =
@@ -903,7 +905,7 @@ export type ZoneOperation =
   | { type: "recall"; client: ClientId; token: TokenId; owner: UserId; amount_minor?: Amount | null }
   | { type: "sync"; client: ClientId; bindings: BindingId[] }
   | { type: "mirror_token"; client: ClientId; origin: TokenId; symbol: string; name: string; decimals: number; wallets_max: number }
-  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount_minor: Amount; max_fee_minor?: Amount; reference?: string; goods?: Leg[]; payee_token?: TokenId | null }
+  | { type: "order"; token: TokenId; payer: UserId; payee: Payee; amount_minor: Amount; max_fee_minor?: Amount; reference?: string; goods?: Leg[] }
   | { type: "unbind"; client: ClientId; token: TokenId; owner: UserId }
   | { type: "allow_contracts"; client: ClientId; token: TokenId; custodian: WalletId; contracts_max: number };
 export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
@@ -913,7 +915,7 @@ export const ZoneOperation: c.Codec<ZoneOperation> = c.tagged("type",
   ["recall", c.strict({ client: ClientId, token: TokenId, owner: UserId, amount_minor: c.option(Amount) })],
   ["sync", c.strict({ client: ClientId, bindings: c.list(BindingId) })],
   ["mirror_token", c.strict({ client: ClientId, origin: TokenId, symbol: c.string, name: c.string, decimals: c.u8, wallets_max: c.u32 })],
-  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount_minor: Amount, max_fee_minor: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []), payee_token: c.option(TokenId) })],
+  ["order", c.strict({ token: TokenId, payer: UserId, payee: Payee, amount_minor: Amount, max_fee_minor: c.or(Amount, "0"), reference: c.or(c.string, ""), goods: c.or(c.list(Leg), []) })],
   ["unbind", c.strict({ client: ClientId, token: TokenId, owner: UserId })],
   ["allow_contracts", c.strict({ client: ClientId, token: TokenId, custodian: WalletId, contracts_max: c.u32 })]);
 
@@ -1063,9 +1065,10 @@ export type Operation =
   | { type: "value_date"; date: Date }
   | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[]; import?: number }
   | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
-  | { type: "interbank_transfer"; token: TokenId; from: WalletId; payee_token: TokenId; to: WalletId; amount_minor: Amount; reference?: string }
+  | { type: "set_bank"; wallet: WalletId; tokens: TokenId[] }
   | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
-  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount };
+  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount }
+  | { type: "prefund_interbank"; token: TokenId; other: TokenId; amount_minor: Amount };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -1141,9 +1144,10 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["value_date", c.strict({ date: Date })],
   ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry), import: c.or(c.u64, 0) })],
   ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
-  ["interbank_transfer", c.strict({ token: TokenId, from: WalletId, payee_token: TokenId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") })],
+  ["set_bank", c.strict({ wallet: WalletId, tokens: c.list(TokenId) })],
   ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
-  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })]);
+  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })],
+  ["prefund_interbank", c.strict({ token: TokenId, other: TokenId, amount_minor: Amount })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -1534,8 +1538,12 @@ export type InterbankFlow = { total_minor: Amount; settled_minor: Amount };
 export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total_minor: Amount, settled_minor: Amount });
 
 /** One bank's side of its agreement with another. */
-export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; signers: UserId[]; revocations: number; sent: InterbankFlow; received: InterbankFlow };
-export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, signers: c.list(UserId), revocations: c.u64, sent: InterbankFlow, received: InterbankFlow });
+export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; signers: UserId[]; revocations: number; sent: InterbankFlow; received: InterbankFlow; prefunded_minor: Amount };
+export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, signers: c.list(UserId), revocations: c.u64, sent: InterbankFlow, received: InterbankFlow, prefunded_minor: Amount });
+
+/** The bank that a wallet's owner has named. */
+export type WalletBankRecord = { wallet: WalletId; links: Links; tokens: TokenId[] };
+export const WalletBankRecord: c.Codec<WalletBankRecord> = c.struct({ wallet: WalletId, links: Links, tokens: c.list(TokenId) });
 
 /** A version of a row of any table. */
 export type Record =
@@ -1587,7 +1595,8 @@ export type Record =
   | ({ table: "classification" } & ClassificationRecord)
   | ({ table: "accrual" } & AccrualRecord)
   | ({ table: "close" } & CloseRecord)
-  | ({ table: "interbank" } & InterbankRecord);
+  | ({ table: "interbank" } & InterbankRecord)
+  | ({ table: "wallet_bank" } & WalletBankRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1637,7 +1646,8 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["classification", ClassificationRecord],
   ["accrual", AccrualRecord],
   ["close", CloseRecord],
-  ["interbank", InterbankRecord]);
+  ["interbank", InterbankRecord],
+  ["wallet_bank", WalletBankRecord]);
 
 /** The Ethereum hard fork whose rules contracts follow. */
 export type EvmVersion = "osaka";
@@ -2274,6 +2284,8 @@ export type WalletView = {
   label: LabelView | null;
   /** Whether the wallet is closed. */
   closed: boolean;
+  /** The deposit tokens in which the wallet is paid: those that its owner has named, or else those that it has held. A payment in another bank's token arrives in one of these. */
+  banks: TokenId[];
   /** Balances, in ascending order of token id. A response has at most `PAGE_MAX`. */
   balances: BalanceView[];
   /** If the wallet has further balances, pass this as `from_token` to get them. */
@@ -2281,7 +2293,7 @@ export type WalletView = {
   /** The response reflects at least this block height. */
   height: number;
 };
-export const WalletView: c.Codec<WalletView> = c.struct({ id: WalletId, owner: UserId, record: Hash, label: c.option(LabelView), closed: c.bool, balances: c.list(BalanceView), next_token: c.option(TokenId), height: c.u64 });
+export const WalletView: c.Codec<WalletView> = c.struct({ id: WalletId, owner: UserId, record: Hash, label: c.option(LabelView), closed: c.bool, banks: c.list(TokenId), balances: c.list(BalanceView), next_token: c.option(TokenId), height: c.u64 });
 
 /** The kind of an account. */
 export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing" | "interbank";
@@ -2983,6 +2995,10 @@ export type AgreementView = {
   terms: InterbankTerms;
   /** The other bank's terms; null if it has set none. */
   other_terms: InterbankTerms | null;
+  /** What this bank has on hold for the other, and may owe it beyond the other's limit. */
+  prefunded_minor: Amount;
+  /** What the other bank has on hold for this one. */
+  other_prefunded_minor: Amount;
   /** The payments to the other bank's customers. */
   sent: InterbankFlow;
   /** The payments from them. */
@@ -2990,7 +3006,7 @@ export type AgreementView = {
   /** What the other bank owes this one, net; negative if this one is the debtor. */
   unsettled_minor: SignedAmount;
 };
-export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), sent: InterbankFlow, received: InterbankFlow, unsettled_minor: SignedAmount });
+export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), prefunded_minor: Amount, other_prefunded_minor: Amount, sent: InterbankFlow, received: InterbankFlow, unsettled_minor: SignedAmount });
 
 /** The agreements of one bank, and their share of its token's supply. */
 export type InterbankPosition = {

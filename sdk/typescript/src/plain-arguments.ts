@@ -533,3 +533,12 @@ export interface ConfirmSettlement {
   /** The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice. */
   settled: AmountInput;
 }
+
+export interface PrefundInterbank {
+  /** This bank's token. */
+  token: TokenInput;
+  /** The other bank's token. */
+  other: TokenInput;
+  /** The new total, in the settlement token. It cannot be lowered below what the bank owes. */
+  amount: AmountInput;
+}

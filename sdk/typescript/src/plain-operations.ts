@@ -619,6 +619,16 @@ export abstract class PlainBuilder extends Steps {
       settled_minor: (await this.money(token, settled)).amount_minor,
     }));
   }
+
+  /** Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet. */
+  prefundInterbank({ token, other, amount, ...rest }: args.PrefundInterbank): this {
+    return this.strict(rest, async () => withExactUnits({
+      type: "prefund_interbank",
+      token: await this.tokenNumber(token),
+      other: await this.tokenNumber(other),
+      amount_minor: (await this.money(token, amount)).amount_minor,
+    }));
+  }
 }
 
 /** The methods of an account that submit one of those operations. */
@@ -938,6 +948,11 @@ export abstract class PlainShortcuts {
   /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet. */
   confirmSettlement({ idempotencyKey, signal, ...rest }: args.Submit<args.ConfirmSettlement>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).confirmSettlement(rest).submit();
+  }
+
+  /** Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet. */
+  prefundInterbank({ idempotencyKey, signal, ...rest }: args.Submit<args.PrefundInterbank>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).prefundInterbank(rest).submit();
   }
 }
 

@@ -1346,3 +1346,25 @@ class PlainOperations(Operations[R]):
             settled_minor=self.kanjo.token(token).to_units(settled),
         )
         return self.add(operation, **options)
+
+    def prefund_interbank(
+        self,
+        *,
+        token: TokenRef,
+        other: TokenRef,
+        amount: Amount,
+        **options: Unpack[Options],
+    ) -> R:
+        """Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet.
+
+        Args:
+            token: This bank's token.
+            other: The other bank's token.
+            amount: The new total, in the settlement token. It cannot be lowered below what the bank owes.
+        """
+        operation = t.OperationPrefundInterbank(
+            token=self.kanjo.token(token).id,
+            other=self.kanjo.token(other).id,
+            amount_minor=self.kanjo.token(token).to_units(amount),
+        )
+        return self.add(operation, **options)

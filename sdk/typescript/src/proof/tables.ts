@@ -55,10 +55,11 @@ export const TABLES = {
   accrual: "accruals",
   close: "closes",
   interbank: "interbank_agreements",
+  wallet_bank: "wallet_banks",
 } as const;
 
 /** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
-export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" }>): string[] {
+export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" | "wallet_bank" }>): string[] {
   switch (row.table) {
     case "user": return [bytesToHex(encode(ledger.UserId, row.id))];
     case "wallet": return [bytesToHex(encode(ledger.WalletId, row.id))];
@@ -95,5 +96,6 @@ export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet"
     case "classification": return [bytesToHex(encode(ledger.WalletId, row.wallet)), bigEndian(row.token, 4)];
     case "accrual": return [bytesToHex(encode(ledger.WalletId, row.wallet)), bigEndian(row.token, 4)];
     case "interbank": return [bigEndian(row.token, 4), bigEndian(row.other, 4)];
+    case "wallet_bank": return [bytesToHex(encode(ledger.WalletId, row.wallet))];
   }
 }
