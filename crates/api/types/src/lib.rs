@@ -367,8 +367,8 @@ pub struct WalletView {
 
 impl WalletView {
     /// Returns the token in which the wallet pays a request for `asked`, which has `decimals`
-    /// places: that token if the wallet has ever held it, or else that of its bank. The ledger refuses the
-    /// latter unless the banks exchange the two at par.
+    /// places: that token if the wallet has ever held it, or else that of its bank. The ledger
+    /// refuses the latter unless the banks exchange the two at par.
     #[must_use]
     pub fn token_to_pay(&self, asked: TokenId, decimals: u8) -> TokenId {
         let is_own = |it: &&BalanceView| self.banks.contains(&it.token) && it.decimals == decimals;

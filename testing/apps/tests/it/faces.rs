@@ -12,8 +12,8 @@ fn readings<'a>(photos: impl IntoIterator<Item = &'a Photo>) -> Readings {
     Readings::new(&photos.into_iter().map(|it| it.1.clone()).collect::<Vec<_>>()).unwrap()
 }
 
-/// Enrolls each of `users` with five photos. Returns how many of their other photos were accepted and
-/// tried, and the same for the photos of all other users.
+/// Enrolls each of `users` with five photos. Returns how many of their other photos were accepted
+/// and tried, and the same for the photos of all other users.
 fn error_counts(users: &[Vec<Photo>], population: &[Vec<Photo>]) -> [[usize; 2]; 2] {
     let population = readings(population.iter().map(|photos| &photos[0]));
     let mut counts = [[0; 2]; 2];

@@ -28,15 +28,15 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 pub struct BiometricArgs {
     /// Name of the key and of its file.
     name: String,
-    /// The owner's readings: a JSON array of face embeddings or similar vectors, each an array of 128
-    /// to 512 numbers. An enrolment needs at least 5.
+    /// The owner's readings: a JSON array of face embeddings or similar vectors, each an array of
+    /// 128 to 512 numbers. An enrolment needs at least 5.
     #[arg(long, value_name = "FILE")]
     features: PathBuf,
     /// The helper data that enrollment writes and reproduction reads.
     #[arg(long, value_name = "FILE")]
     sketch: PathBuf,
-    /// Create a new key and its sketch, instead of reproducing one. The file has readings of at least
-    /// 20 other people, from whom the owner is to be told apart.
+    /// Create a new key and its sketch, instead of reproducing one. The file has readings of at
+    /// least 20 other people, from whom the owner is to be told apart.
     #[arg(long, value_name = "POPULATION")]
     enroll: Option<PathBuf>,
 }

@@ -1,5 +1,5 @@
-//! The fuzzy extractor on synthetic readings, and its refusals. The tests of `examples/face` measure
-//! it on real faces.
+//! The fuzzy extractor on synthetic readings, and its refusals. The tests of `examples/face`
+//! measure it on real faces.
 #![allow(clippy::unwrap_used, clippy::float_arithmetic)]
 
 use kanjo_biometric::{FeatureError, Helper, Readings, Secret, enroll, reproduce};

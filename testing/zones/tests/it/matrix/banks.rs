@@ -126,8 +126,16 @@ fn bind_both(world: &mut World, leg: Leg) -> (TokenId, TokenId) {
     leg.agree(world, PLAIN)
 }
 
+/// Binds Ann in [`YEN`] again once she is no payee, because the probes charge her zone wallet.
+fn rebind_ann(world: &mut World, leg: Leg) {
+    if leg == Leg::Credit {
+        world.zones.ok(Financial, &["ann"], world.zones.bind("ann", YEN));
+    }
+}
+
 pub fn order(world: &mut World, leg: Leg) -> Movement {
     let (ann, _) = bind_both(world, leg);
+    rebind_ann(world, leg);
     fund(world, "ann", ann);
     let zones = &mut world.zones;
     zones.ok(Financial, &["ann"], zones.charge("ann", ann, AMOUNT));
@@ -143,7 +151,9 @@ pub fn order(world: &mut World, leg: Leg) -> Movement {
 fn ordered_to_ann(world: &mut World, leg: Leg) -> Entry {
     let (_, bob) = bind_both(world, leg);
     fund(world, "bob", bob);
-    order_of_bob(world, bob, Payee::User(world.zones.fz.user("ann")))
+    let paid = order_of_bob(world, bob, Payee::User(world.zones.fz.user("ann")));
+    rebind_ann(world, leg);
+    paid
 }
 
 pub fn refunded_order(world: &mut World, leg: Leg) -> Movement {

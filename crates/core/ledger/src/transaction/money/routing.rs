@@ -1,8 +1,8 @@
 //! Routing: the token in which a payee is paid.
 //!
 //! A **deposit token** is one whose bank has set terms for another bank. A wallet's **banks** are
-//! the tokens that its owner has named or, until then, the deposit tokens that it has held. A ledger
-//! therefore needs no row for the customers that it had before its first agreement.
+//! the tokens that its owner has named or, until then, the deposit tokens that it has held. A
+//! ledger therefore needs no row for the customers that it had before its first agreement.
 //!
 //! # Invariants
 //! - A wallet that has a bank is never paid in another bank's deposit token, unless it asked for

@@ -127,6 +127,8 @@ fn check_items(entry: &Entry, postings: &[Posting]) {
     for (number, posting) in (0..).zip(postings) {
         let id = PaymentId { transaction: entry.record.id, posting: number };
         let is_recorded = match (posting.kind, posting.item) {
+            // Of a payment between banks, the row names the payee's leg.
+            _ if matches!(posting.to, Account::Interbank { .. }) => true,
             (PostingKind::Payment, Some(Item::Request(request))) => records().any(|it| {
                 matches!(it, Record::PaymentRequest(it)
                     if (it.id, it.payment, it.amount) == (request, Some(id), posting.amount))

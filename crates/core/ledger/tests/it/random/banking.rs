@@ -70,6 +70,9 @@ impl Run {
                 (Operation::PrefundInterbank { token, other, amount }, vec![self.user(bank)])
             }
             Kind::NetBanks => {
+                // The first bank has nothing to net.
+                let bank = bank.max(1);
+                let token = token_of(bank);
                 let round = Operation::NetInterbank { token, settlement_token: RESERVES };
                 (round, vec![self.user(bank)])
             }

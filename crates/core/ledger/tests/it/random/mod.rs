@@ -154,7 +154,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
         2 => Just(Kind::Classify), 4 => Just(Kind::DatedPayment), 2 => Just(Kind::Import),
         2 => Just(Kind::ClosePeriod), 2 => Just(Kind::Interest), 1 => Just(Kind::InterbankTerms),
         3 => Just(Kind::SetBank), 2 => Just(Kind::Prefund),
-        8 => Just(Kind::InterbankPayment), 2 => Just(Kind::NetBanks), 1 => Just(Kind::Confirm),
+        8 => Just(Kind::InterbankPayment), 5 => Just(Kind::NetBanks), 3 => Just(Kind::Confirm),
         4 => Just(Kind::Book),
     ];
     prop_oneof![5 => money, 3 => actions, 1 => payments, 1 => banking]
