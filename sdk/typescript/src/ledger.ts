@@ -119,7 +119,7 @@ export const ResultCodeMessages = {
   netting_balance_changed: "The operation is based on netting balances or settlements that have since changed.",
   no_consent: "A member has not signed its part of the settlement.",
   too_many_decimals: "A token with more than 8 decimal places can't be netted.",
-  nothing_settles: "None of these payments is queued and can settle within the payers' funds and netting limits.",
+  nothing_settles: "Nothing that is queued or owed here can settle within the payers' funds and netting limits.",
   quorum_floor: "The voters would be fewer than the quorum floor; add a member or lower the floor.",
   floor_too_low: "Byzantine finality needs a floor of more than two thirds of the executors.",
   quota_exceeded: "The operation would exceed storage_bytes, or the quota that counts what it creates: users, wallets, tokens, attributes, schedules, pending_payments, bundles, proposals or relations. Finish or delete something, or ask an operator to raise that quota.",

@@ -610,7 +610,7 @@ export abstract class PlainBuilder extends Steps {
     }));
   }
 
-  /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet. */
+  /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer. */
   confirmSettlement({ token, other, settled, ...rest }: args.ConfirmSettlement): this {
     return this.strict(rest, async () => withExactUnits({
       type: "confirm_settlement",
@@ -945,7 +945,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).netInterbank(rest).submit();
   }
 
-  /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet. */
+  /** Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer. */
   confirmSettlement({ idempotencyKey, signal, ...rest }: args.Submit<args.ConfirmSettlement>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).confirmSettlement(rest).submit();
   }

@@ -16,7 +16,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signers, print_sent, send_cosigned};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::record::{RowKey, Table as LedgerTable};
-use kanjo_types::{Amount, NettingId, Operation, Record, SignedAmount, TokenId};
+use kanjo_types::{Amount, NettingId, Operation, Record, SignedAmount, TokenId, UserId};
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ pub enum InterbankCommand {
     /// As the creditor, confirm that another bank has settled elsewhere.
     #[command(after_help = "Example:\n  kanjo interbank confirm BJPY AJPY --total 6000\n\n\
         This moves no money, and cannot be undone. The owner of the creditor's settlement wallet\n\
-        signs.")]
+        signs, and so does its issuer.")]
     Confirm(ConfirmArgs),
 }
 
@@ -139,6 +139,9 @@ pub struct ConfirmArgs {
     /// total, so a repeat cannot count twice.
     #[arg(long, value_name = "AMOUNT")]
     total: String,
+    /// A holder of the issuer role who signs; can be repeated. Default: those who have a local key.
+    #[arg(long = "as", value_name = "USER")]
+    signers: Vec<String>,
     #[command(flatten)]
     sign: SignArgs,
 }
@@ -239,7 +242,10 @@ fn agree(ctx: &Context, session: &Session, args: &AgreeArgs) -> CliResult {
     let agreement = position_after(session, token.id, &sent)
         .and_then(|it| it.agreements.into_iter().find(|it| it.other == other.id));
     let state = agreement.as_ref().map(|it| format!("The agreement is {}.", status_text(it)));
-    let done = format!("Set the terms of {} for {}.", token.symbol, other.symbol);
+    let mut done = format!("Set the terms of {} for {}.", token.symbol, other.symbol);
+    if before.is_some_and(|it| it.wallet != terms.wallet || !it.settle_like(&terms)) {
+        done += " Any prefunding that covers no debt was released.";
+    }
     let json =
         json!({ "token": token.id, "other": other.id, "terms": terms, "agreement": agreement });
     print_sent(ctx, json, &sent, &done, &state.unwrap_or_default())
@@ -270,25 +276,19 @@ fn net(ctx: &Context, session: &Session, args: &NetArgs) -> CliResult {
     report(ctx, session, token.id, &sent, &done)
 }
 
-/// Sends an operation that the owner of a bank's settlement wallet for `other` signs.
-fn send_as_bank(
-    ctx: &Context,
-    session: &Session,
-    [token, other]: [&TokenView; 2],
-    operation: Operation,
-    sign: &SignArgs,
-) -> CliResult<SendOutcome> {
+/// Returns the owner of the wallet from which the bank of `token` settles with that of `other`.
+fn settler(session: &Session, token: &TokenView, other: &TokenView) -> CliResult<UserId> {
     let terms = terms_of(session, token.id, other.id)?
         .ok_or_else(|| no_agreement(token, &format!("has set no terms for {}", other.symbol)))?;
-    let signers = [wallet::find(session, terms.wallet)?.owner];
-    send_cosigned(ctx, session, &signers, vec![operation], sign)
+    Ok(wallet::find(session, terms.wallet)?.owner)
 }
 
 fn prefund(ctx: &Context, session: &Session, args: &PrefundArgs) -> CliResult {
     let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
     let amount = parse_amount_or_zero(&args.amount, token.decimals)?;
     let operation = Operation::PrefundInterbank { token: token.id, other: other.id, amount };
-    let sent = send_as_bank(ctx, session, [&token, &other], operation, &args.sign)?;
+    let signers = [settler(session, &token, &other)?];
+    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
     let total = group_digits(&amount.to_decimal(token.decimals));
     let done = format!("{total} is on hold for the bank of {}.", other.symbol);
     report(ctx, session, token.id, &sent, &done)
@@ -298,7 +298,9 @@ fn confirm(ctx: &Context, session: &Session, args: &ConfirmArgs) -> CliResult {
     let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
     let settled = parse_amount(&args.total, token.decimals)?;
     let operation = Operation::ConfirmSettlement { token: token.id, other: other.id, settled };
-    let sent = send_as_bank(ctx, session, [&token, &other], operation, &args.sign)?;
+    let mut signers = pick_signers(ctx, session, issuers(&token), &args.signers, &args.sign)?;
+    signers.push(settler(session, &token, &other)?);
+    let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
     let money = Labels::of(session).money(token.id, settled);
     let done = format!("Confirmed that the bank of {} has settled {money} in all.", other.symbol);
     report(ctx, session, token.id, &sent, &done)

@@ -192,7 +192,7 @@ codes! {
             netting balances or settlements that have since changed.";
         NoConsent = 114, "no_consent", "A member has not signed its part of the settlement.";
         TooManyDecimals = 115, "too_many_decimals", "A token with more than 8 decimal places can't be netted.";
-        NothingSettles = 116, "nothing_settles", "None of these payments is queued and can settle within the payers' funds and \
+        NothingSettles = 116, "nothing_settles", "Nothing that is queued or owed here can settle within the payers' funds and \
             netting limits.";
         QuorumFloor = 117, "quorum_floor", "The voters would be fewer than the quorum floor; add a member or lower the floor.";
         FloorTooLow = 118, "floor_too_low", "Byzantine finality needs a floor of more than two thirds of the executors.";

@@ -1333,7 +1333,7 @@ class PlainOperations(Operations[R]):
         settled: Amount,
         **options: Unpack[Options],
     ) -> R:
-        """Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet.
+        """Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer.
 
         Args:
             token: The creditor's token.

@@ -2063,7 +2063,7 @@ class OperationNetInterbank:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationConfirmSettlement:
-    "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet."
+    "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer."
     token: TokenId  # The creditor's token.
     other: TokenId  # The debtor's token.
     settled_minor: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.

@@ -4,7 +4,8 @@
 //! # Invariants
 //! - An obligation is settled in one way only, because the mode cannot change while one is open.
 //! - A settlement is final, because its token can never be reversed.
-//! - A bank can always disable its terms.
+//! - A bank can always disable its terms, unless a freeze already stops its payments.
+//! - A frozen bank cannot settle from another wallet or in another token.
 
 use crate::ops::money::queue::{can_be_reversed, check_nettable};
 use crate::ops::netting::{find_netting, netting_account};
@@ -17,7 +18,7 @@ use kanjo_netting::clearing::{Debt, clear};
 use kanjo_types::interbank::{
     InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode, WalletBankRecord,
 };
-use kanjo_types::money::{Role, Scope};
+use kanjo_types::money::{FreezeTarget, Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
@@ -61,6 +62,7 @@ pub(crate) fn set_interbank_terms(
     if !is_settled && old.as_ref().is_some_and(|old| !old.terms.settle_like(&terms)) {
         return Err(ResultCode::InterbankOutstanding);
     }
+    old.as_ref().map_or(Ok(()), |old| check_no_freeze_evaded(tx, old.terms, terms))?;
     let prefunded = old.map_or(Ok(Amount::ZERO), |old| carry_over(tx, &old, terms))?;
     let issuers =
         role_assignment(tx, Scope::Token(token), Role::Issuer).map_or(&[][..], |it| it.users);
@@ -77,6 +79,22 @@ pub(crate) fn set_interbank_terms(
         received,
         prefunded,
     });
+    Ok(())
+}
+
+/// Checks that new terms keep a frozen settlement wallet and its token. The freezer can agree to a
+/// change, as when it has frozen a wallet that a thief named.
+fn check_no_freeze_evaded(
+    tx: &Transaction<'_>,
+    old: InterbankTerms,
+    new: InterbankTerms,
+) -> OperationResult {
+    let InterbankTerms { wallet, settlement_token: token, .. } = old;
+    let targets = [FreezeTarget::Wallet(wallet), FreezeTarget::User(tx.owner_of_actor(wallet))];
+    let is_frozen = targets.into_iter().any(|target| tx.blocked(token, target).is_some());
+    if is_frozen && (new.wallet, new.settlement_token) != (wallet, token) {
+        return tx.check_role(token, Role::Freezer).or(Err(ResultCode::SourceFrozen));
+    }
     Ok(())
 }
 
@@ -119,6 +137,12 @@ pub(crate) fn confirm_settlement(
     // A stranger does not learn which banks have an agreement.
     let agreement = tx.agreement(token, other).filter(|it| is_signed(tx, &it.own));
     let mut agreement = agreement.ok_or(ResultCode::NoInterbankAgreement)?;
+    // A confirmation gives up a claim and frees the limit, so it needs those who set the limit.
+    // Only a confidential netting leaves it to the bank's terminal, which alone sees the payment.
+    let is_confidential = matches!(agreement.own.terms.mode, SettlementMode::Confidential(_));
+    if !is_confidential || !tx.is_authorised(&agreement.own) {
+        tx.check_role(token, Role::Issuer)?;
+    }
     let received = &mut agreement.own.received;
     if settled <= received.settled || settled > received.total {
         return Err(ResultCode::InvalidSettlement);

@@ -691,7 +691,8 @@ pub enum Operation {
         settlement_token: TokenId,
     },
     /// Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed
-    /// by the owner of the creditor's settlement wallet.
+    /// by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by
+    /// its issuer.
     ConfirmSettlement {
         /// The creditor's token.
         token: TokenId,

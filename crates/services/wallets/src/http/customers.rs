@@ -19,7 +19,8 @@ use kanjo_http::extract::{Path, Query};
 use kanjo_types::interbank::BANKS_MAX;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Direction;
-use kanjo_types::{Operation, SignedAmount, TokenId, UserId, WalletId};
+use kanjo_types::record::{RowKey, Table};
+use kanjo_types::{Operation, Record, SignedAmount, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -233,8 +234,7 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
         let key = manager.snapshot()?.settings.newest_key();
         let label = |target| request.label().on(target);
-        let mut banks = manager.wallet(manager.treasury)?.banks;
-        banks.truncate(BANKS_MAX);
+        let banks = manager.named_banks()?;
         let operations = creation(manager.chain, key, number, label, committed.as_ref(), banks);
         Ok(Plan::assessed(operations, Kind::Label, None))
     };
@@ -250,6 +250,18 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         Ok(Customer { id: *owner, wallet, label })
     };
     command.run(plan, render).await
+}
+
+impl Manager {
+    /// Returns the banks that the treasury has named. Those whose tokens it holds do not count,
+    /// because anyone can issue a token to it.
+    fn named_banks(&self) -> Result<Vec<TokenId>> {
+        let row = self.client.record(Table::WalletBanks, RowKey::wallet(self.treasury));
+        Ok(match problem::optional(row)?.map(|it| it.record) {
+            Some(Record::WalletBank(named)) => named.tokens,
+            Some(_) | None => Vec::new(),
+        })
+    }
 }
 
 /// Replaces a customer's category and metadata.

@@ -373,6 +373,10 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     assert_eq!(app.balance("alice"), "680");
     recorder.assert_repeats_get_the_first_responses();
 
+    // Anyone can issue a token to the treasury, so what it holds names no customer's bank.
+    kanjo(&dev, "token issue BJPY manager 1");
+    app.post("customers", "", json!({ "external_id": "early" })).ok();
+    assert_eq!(app.get("customers/early").ok()["banks"], json!([]));
     app.post("bank", "", json!({ "wallet": "treasury", "tokens": ["BJPY"] })).ok();
     app.post("customers", "", json!({ "external_id": "newcomer" })).ok();
     let asked = json!({ "to": "newcomer", "token": "BJPY", "amount": "7" });
