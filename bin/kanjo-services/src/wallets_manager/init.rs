@@ -92,6 +92,7 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     check_name(&args.name)?;
     pki::check_hosts(&args.hosts)?;
     let directory = Directory::new(&args.data.data);
+    check_authority(&directory, args)?;
     let file = args.ledger.as_ref().map(|ledger| ledger.join("genesis.json"));
     let genesis = read_genesis(&file.or(args.genesis.clone()).unwrap_or_default())?;
     let chain = genesis.chain_id();
@@ -251,17 +252,23 @@ fn add_api_key(mut files: Files, name: &str, scopes: &[Scope], out: &Path) -> Cl
     files.write()
 }
 
+/// Checks that a certificate that is still needed can be issued, before anything is submitted.
+fn check_authority(directory: &Directory, args: &InitArgs) -> CliResult {
+    let is_needed = !args.hosts.is_empty() && !AuthDir::of(directory.path()).certificate().exists();
+    match args.ledger.as_deref().filter(|it| is_needed && !AuthDir::of(it).ca_key().exists()) {
+        Some(ledger) => {
+            let ledger = ledger.display();
+            Err(CliError::usage(format!("--host needs an authority, but {ledger} has none"))
+                .hint(format!("create one: kanjo tls init --data {ledger}")))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Gives the manager a certificate if it has hosts, and a credential if the nodes require one.
 fn enroll(directory: &Directory, ledger: &Path, args: &InitArgs, is_attached: bool) -> CliResult {
     let (own, root) = (AuthDir::of(directory.path()), AuthDir::of(ledger));
     if !args.hosts.is_empty() && !own.certificate().exists() {
-        if !root.ca_key().exists() {
-            let ledger = ledger.display();
-            return Err(CliError::usage(format!(
-                "--host needs an authority, but {ledger} has none"
-            ))
-            .hint(format!("create one: kanjo tls init --data {ledger}")));
-        }
         Authority::open(&root)?.issue(&own, &args.hosts, CERTIFICATE_DAYS)?;
     }
     let key_file = directory.path().join("node.key");

@@ -112,7 +112,7 @@ fn print_history(history: &HistoryStatus) {
     let state = match copies_min < copies {
         true => red(&format!("some blocks have only {copies_min} of {copies} copies")),
         false => format!(
-            "every block from {first_height} on has at least {copies_min} of {copies} copies"
+            "every block from {first_height} on has at least {copies_min} copies; {copies} are required"
         ),
     };
     say!();
