@@ -68,6 +68,13 @@ impl Peers for BusPeers {
     }
 }
 
+/// The time from which the books need the blocks, as it was found at the ledger's `time_ms`.
+struct BooksScan {
+    at: Instant,
+    time_ms: u64,
+    needed_from_ms: Option<u64>,
+}
+
 /// What the history thread and the index thread of a member share.
 #[derive(Clone)]
 #[expect(missing_docs, reason = "names and types describe the rest")]
@@ -138,18 +145,24 @@ impl Maintenance {
     }
 
     /// Returns the time from which the books need the blocks, if this member prunes. That takes a
-    /// scan, so `last` keeps the answer with its time.
-    fn needed_from_ms(
-        &self,
-        round: &Round,
-        last: &mut Option<(Instant, Option<u64>)>,
-    ) -> Option<u64> {
+    /// scan, so `last` keeps the answer.
+    fn needed_from_ms(&self, round: &Round, last: &mut Option<BooksScan>) -> Option<u64> {
         let policy = self.config.archiving.as_ref().filter(|policy| policy.to.is_none())?;
         // A member that catches up can meet books that were opened long ago.
         let interval = if round.is_current { poll_interval(policy) } else { LOG_INTERVAL };
-        last.take_if(|(at, _)| at.elapsed() >= interval);
+        // After a confirmed jump of the clock, little real time has passed.
+        let has_jumped = |it: &BooksScan| {
+            round.is_current
+                && Duration::from_millis(round.time_ms.saturating_sub(it.time_ms)) >= interval
+        };
+        last.take_if(|it| it.at.elapsed() >= interval || has_jumped(it));
         let before_ms = round.time_ms.saturating_sub(policy.older_than_ms);
-        last.get_or_insert_with(|| (Instant::now(), needed_from_ms(&self.reader, before_ms))).1
+        let scan = || BooksScan {
+            at: Instant::now(),
+            time_ms: round.time_ms,
+            needed_from_ms: needed_from_ms(&self.reader, before_ms),
+        };
+        last.get_or_insert_with(scan).needed_from_ms
     }
 
     fn round(&self, has_unopened_logs: bool) -> Round {
