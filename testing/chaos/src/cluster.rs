@@ -1,7 +1,7 @@
 //! Supervises the cluster's processes and restarts them, as a service manager would.
 
 use crate::HarnessError;
-use crate::proxy::Network;
+use crate::proxy::{Link, Network};
 use crate::small_disk::SmallDisk;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_cli_devnet::launch::{self, Binaries, Component, Member};
@@ -135,6 +135,11 @@ impl Cluster {
     /// Returns the members. Changes to their settings apply from their next start.
     pub fn members(&mut self) -> impl Iterator<Item = &mut Member> {
         self.nodes.iter_mut().map(|node| &mut node.member)
+    }
+
+    /// Limits each direction between two members to `link`.
+    pub fn limit_links(&self, link: Link) {
+        self.network.limit(link);
     }
 
     /// Returns the API URLs of the executors.

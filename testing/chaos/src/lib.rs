@@ -34,6 +34,7 @@ pub mod workload;
 pub use cluster::{Cluster, ProcessIds};
 pub use faults::{Fault, FaultGroup, FaultSequence};
 pub use injector::Injector;
+pub use proxy::Link;
 pub use run::{Options, run};
 
 use serde::Serialize;

@@ -6,22 +6,37 @@
 //!              flow b→a: the opposite direction, on the same connections
 //! ```
 //! Faults apply to a flow, so the network can fail in one direction only. As with TCP, bytes are
-//! never lost while a connection stays open: they stall and arrive later.
+//! never lost while a connection stays open: they stall and arrive later. All connections of a flow
+//! share its [`Link`], which is unlimited by default.
 
 use crate::HarnessError;
+use crate::workload::lock;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::num::NonZeroU32;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 /// Maximum bytes forwarded at once.
 const CHUNK_BYTES: usize = 64 << 10;
+/// Maximum chunks of one connection that are under way.
+const CHUNKS_IN_FLIGHT: usize = 64;
+
+/// The permanent limits of one direction between two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// The time that a byte takes to arrive.
+    pub latency: Duration,
+    /// The bandwidth.
+    pub bytes_per_second: NonZeroU32,
+}
 
 /// The network conditions of a flow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +49,7 @@ struct NetworkConditions {
     refuses: bool,
     /// A counter whose every change closes the existing connections.
     resets: u64,
+    link: Option<Link>,
 }
 
 /// One direction of traffic between two nodes.
@@ -41,12 +57,23 @@ struct Flow {
     conditions: watch::Sender<NetworkConditions>,
     /// Whether to flip one bit of the next chunk.
     corrupts: AtomicBool,
+    /// The time at which the link has sent all that it has accepted.
+    busy_until: Mutex<Instant>,
 }
 
 impl Flow {
     fn new() -> Arc<Self> {
         let conditions = watch::Sender::new(NetworkConditions::default());
-        Arc::new(Self { conditions, corrupts: AtomicBool::new(false) })
+        let busy_until = Mutex::new(Instant::now());
+        Arc::new(Self { conditions, corrupts: AtomicBool::new(false), busy_until })
+    }
+
+    /// Takes the link for `bytes`, and returns the time at which they arrive.
+    fn transmit(&self, bytes: usize, link: Link) -> Instant {
+        let mut busy_until = lock(&self.busy_until);
+        let duration = Duration::from_secs(bytes as u64) / link.bytes_per_second.get();
+        *busy_until = Instant::now().max(*busy_until) + duration;
+        *busy_until + link.latency
     }
 }
 
@@ -104,6 +131,13 @@ impl Network {
         }
     }
 
+    /// Limits all flows. Healing does not undo this.
+    pub(crate) fn limit(&self, link: Link) {
+        for flow in self.flows.values() {
+            flow.conditions.send_modify(|conditions| conditions.link = Some(link));
+        }
+    }
+
     /// Partitions two nodes: closes their connections and refuses new ones.
     pub(crate) fn partition(&self, one: usize, other: usize) {
         for (from, to) in [(one, other), (other, one)] {
@@ -141,8 +175,8 @@ impl Network {
         for flow in self.flows.values() {
             flow.corrupts.store(false, Ordering::Release);
             flow.conditions.send_modify(|conditions| {
-                *conditions =
-                    NetworkConditions { resets: conditions.resets, ..NetworkConditions::default() };
+                let NetworkConditions { resets, link, .. } = *conditions;
+                *conditions = NetworkConditions { resets, link, ..NetworkConditions::default() };
             });
         }
     }
@@ -189,12 +223,41 @@ async fn reset(mut conditions: watch::Receiver<NetworkConditions>) {
     let _ = conditions.wait_for(|now| now.resets != at_first).await;
 }
 
-async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, flow: &Flow) {
+/// Forwards one direction of a connection until it ends.
+async fn pump(from: OwnedReadHalf, mut to: OwnedWriteHalf, flow: &Flow) {
+    let (sender, mut in_flight) = mpsc::channel(CHUNKS_IN_FLIGHT);
+    let deliver = async move {
+        while let Some((arrival, bytes)) = in_flight.recv().await {
+            if let Some(arrival) = arrival {
+                tokio::time::sleep_until(arrival).await;
+            }
+            if to.write_all(Vec::as_slice(&bytes)).await.is_err() {
+                return;
+            }
+        }
+    };
+    let accept = async {
+        accept_chunks(from, sender, flow).await;
+        // What is under way must still arrive.
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = deliver => {}
+        () = accept => {}
+    }
+}
+
+/// Applies the faults to each chunk, and passes it on with the time of its arrival.
+async fn accept_chunks(
+    mut from: OwnedReadHalf,
+    in_flight: mpsc::Sender<(Option<Instant>, Vec<u8>)>,
+    flow: &Flow,
+) {
     let mut conditions = flow.conditions.subscribe();
     let mut buffer = vec![0u8; CHUNK_BYTES];
     loop {
         let Ok(count) = from.read(&mut buffer).await else { return };
-        let delay = conditions.borrow_and_update().delay;
+        let NetworkConditions { delay, link, .. } = *conditions.borrow_and_update();
         if !delay.is_zero() {
             tokio::time::sleep(delay).await;
         }
@@ -208,7 +271,8 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, flow: &Flow) {
         {
             *byte ^= 0x10;
         }
-        if to.write_all(bytes).await.is_err() {
+        let arrival = link.map(|link| flow.transmit(count, link));
+        if in_flight.send((arrival, bytes.to_vec())).await.is_err() {
             return;
         }
     }
@@ -247,8 +311,20 @@ mod tests {
     }
 
     #[test]
+    fn chunks_queue_for_the_bandwidth_but_not_for_the_latency() {
+        let latency = Duration::from_secs(3_600);
+        let link = Link { latency, bytes_per_second: NonZeroU32::new(10).expect("not zero") };
+        let (flow, before) = (Flow::new(), Instant::now());
+        let (first, second) = (flow.transmit(10_000, link), flow.transmit(50, link));
+        assert!(first >= before + latency + Duration::from_secs(1_000));
+        assert_eq!(second - first, Duration::from_secs(5));
+    }
+
+    #[test]
     fn a_stall_preserves_bytes_and_a_partition_closes_connections() {
         let network = Network::start(&[echo(), echo()]).expect("a network");
+        network
+            .limit(Link { latency: Duration::from_millis(1), bytes_per_second: NonZeroU32::MAX });
         let connect = || {
             let address = network.address(0, 1).expect("an address");
             let stream = std::net::TcpStream::connect(address).expect("a connection");
