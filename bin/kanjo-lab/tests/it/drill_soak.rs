@@ -10,13 +10,13 @@ fn all_features_stay_exact_under_kills_partitions_and_bit_flips() {
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/soak.md");
     let mut command = kanjo(temporary.path(), &["drill", "soak", "--duration", "3m"]);
-    let output = command.args(["--rate", "40", "--report"]).arg(&report).output().expect("it runs");
+    let output = command.args(["--rate", "20", "--report"]).arg(&report).output().expect("it runs");
     let progress = String::from_utf8_lossy(&output.stderr);
     let json: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert!(output.status.success() && json["ok"] == true, "{progress}\n{json:#}");
 
     let text = std::fs::read_to_string(&report).expect("the report");
-    for (picture, lines) in [("soak-latency.svg", 3), ("soak-memory.svg", 12), ("soak-disk.svg", 9)]
+    for (picture, lines) in [("soak-latency.svg", 3), ("soak-memory.svg", 13), ("soak-disk.svg", 9)]
     {
         let drawn = std::fs::read_to_string(report.with_file_name(picture)).expect("a chart");
         assert!(text.contains(picture), "{text}");

@@ -1,9 +1,11 @@
 //! The final checks. Each runs even if an earlier one has failed.
 
 use super::deployment::{
-    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR_TOKEN, OUTCOME_TIMEOUT, RETAIL, World, kanjo, path,
+    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR_TOKEN, OUTCOME_TIMEOUT, RETAIL, World, YEN, kanjo,
+    path,
 };
 use super::faults::{Class, report_exits};
+use super::issuer::{DOLLAR, dollars, fee, field, sale_number};
 use super::model::require_same;
 use super::monitor::{MemberSample, Monitor, Samples};
 use super::report::Report;
@@ -17,7 +19,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_operate::cluster::status::wait_ready;
 use kanjo_client::Client;
-use kanjo_types::{Address, WalletId};
+use kanjo_types::{Address, TokenId, WalletId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -60,6 +62,12 @@ pub fn run_all(
         // A run that a failure has cut short may never get that far.
         if lock(&run.failures).is_empty() { eventually(|| Ok(attempt()?)) } else { attempt() }
     });
+    check("Every month has the exact interest, trial balance and statements", &mut || {
+        let closes = lock(&world.model).closes as u64;
+        require_equal("the number of closes", closes, report.closes)?;
+        Ok(format!("{closes} closes by two officers"))
+    });
+    check("The webhook has one event for each sale", &mut || eventually(|| Ok(webhook(world)?)));
     check("Every node has the exact balances and supply", &mut || nodes(world));
     check("Every SQL server has the exact rows", &mut || sql_servers(world));
     check("The terminals have the exact hidden balances", &mut || eventually(|| terminals(world)));
@@ -87,7 +95,7 @@ pub fn run_all(
 
 /// Repeats a check while replicas may still be catching up. The load has stopped, so the expected
 /// state does not change.
-fn eventually<T>(mut check: impl FnMut() -> Result<T, Setback>) -> CliResult<T> {
+pub fn eventually<T>(mut check: impl FnMut() -> Result<T, Setback>) -> CliResult<T> {
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     loop {
         match check() {
@@ -166,11 +174,32 @@ fn maintenance(samples: &Samples, now: &BTreeMap<String, MemberSample>) -> CliRe
     Ok(format!("on every member at least: {}", reached.join(", ")))
 }
 
-fn require_equal<T: PartialEq + std::fmt::Debug>(what: &str, found: T, expected: T) -> CliResult {
+/// Fails unless `found` is the `expected` value of `what`.
+pub fn require_equal<T: PartialEq + std::fmt::Debug>(
+    what: &str,
+    found: T,
+    expected: T,
+) -> CliResult {
     if found == expected {
         return Ok(());
     }
     Err(failure(format!("{what} is {found:?}, but should be {expected:?}")))
+}
+
+fn webhook(world: &World) -> CliResult<String> {
+    let model = lock(&world.model);
+    let paid = model.sales.iter().map(|&(number, cents)| {
+        let (amount, fee) = (dollars(cents), dollars(fee(cents)));
+        format!("{} payment.succeeded {amount} {fee}", sale_number(number))
+    });
+    let (found, declined): (Vec<_>, Vec<_>) =
+        world.issuer.receiver.events().into_iter().partition(|it| !it.contains("payment.declined"));
+    require_same("the events", found, paid)?;
+    let declined = declined.iter().filter_map(|it| it.split(' ').next().map(str::to_owned));
+    require_same("the declines", declined, model.declined_sales.iter().copied().map(sale_number))?;
+    let [paid, declined] =
+        [model.sales.len(), model.declined_sales.len()].map(|it| grouped(it as u64));
+    Ok(format!("{paid} paid, with their amounts and fees, and {declined} declined"))
 }
 
 fn nodes(world: &World) -> CliResult<String> {
@@ -182,8 +211,10 @@ fn nodes(world: &World) -> CliResult<String> {
 fn balances(world: &World, client: &Client) -> Result<String, Setback> {
     let model = lock(&world.model);
     let url = client.url();
-    let violations = Checker::new(Duration::ZERO, None).check_balances(client, &model.yen)?;
-    require_none(&violations).map_err(|it| failure(format!("at {url}: {}", it.message)))?;
+    for token in [&model.yen, &model.dollars] {
+        let violations = Checker::new(Duration::ZERO, None).check_balances(client, token)?;
+        require_none(&violations).map_err(|it| failure(format!("at {url}: {}", it.message)))?;
+    }
     for (wallet, expected) in &model.points {
         // The call `balanceOf(address)`.
         let data = format!("0x70a08231{:0>64}", hex::encode(Address::of_wallet(*wallet).0));
@@ -193,20 +224,31 @@ fn balances(world: &World, client: &Client) -> Result<String, Setback> {
         let expected = json!(format!("0x{expected:064x}"));
         require_equal(&format!("the points of {wallet} at {url}"), found, Some(&expected))?;
     }
-    let wallets = model.yen.wallets.len();
+    let wallets = model.yen.wallets.len() + model.dollars.wallets.len();
     let holds = model.holds.len();
     let supply = grouped(model.yen.supply.cast_unsigned());
-    Ok(format!("{supply} JPY; {wallets} wallets, {holds} open holds, and the ERC-20 balances"))
+    let cents = grouped(model.dollars.supply.cast_unsigned());
+    Ok(format!(
+        "{supply} JPY and {cents} cents; {wallets} wallets, {holds} open holds, and the ERC-20 balances"
+    ))
 }
 
 /// Compares the balances and the user tables at `url` with the model. The latter are in `schema`.
 fn tables(world: &World, url: &str, schema: &str) -> Result<(), Setback> {
     let model = lock(&world.model);
-    let found = query(url, "SELECT wallet, balance, reserved FROM kanjo.wallet_states")?;
     let row = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), it.spendable.to_string(), it.held.to_string()]
     };
-    require_same(&format!("the balances at {url}"), found, model.yen.wallets.iter().map(row))?;
+    for (TokenId(token), balances) in [(YEN, &model.yen), (DOLLAR, &model.dollars)] {
+        let sql = format!(
+            "SELECT wallet, balance, reserved FROM kanjo.wallet_states WHERE token = {token}"
+        );
+        require_same(
+            &format!("the balances at {url}"),
+            query(url, &sql)?,
+            balances.wallets.iter().map(row),
+        )?;
+    }
     let found = query(url, &format!("SELECT id, amount FROM {schema}.invoices"))?;
     let invoices = model.invoices.iter().map(|(id, it)| vec![id.to_string(), it.to_string()]);
     require_same(&format!("the invoices at {url}"), found, invoices)?;
@@ -224,8 +266,10 @@ fn sql_servers(world: &World) -> CliResult<String> {
             let holds = lock(&world.model).holds.clone();
             let holds = holds.iter().map(|it| vec![it.id.to_string(), it.amount.to_string()]);
             require_same(&format!("the open holds at {url}"), query(&url, sql)?, holds)?;
-            let sql = "SELECT count(*) FROM external_ids WHERE external_id LIKE 'order-%'";
-            let orders = vec![lock(&world.model).orders.len().to_string()];
+            let sql = "SELECT count(*) FROM external_ids
+                WHERE external_id LIKE 'order-%' OR external_id LIKE 'sale-%'";
+            let orders = lock(&world.model).orders.len();
+            let orders = vec![(orders + lock(&world.model).sales.len()).to_string()];
             Ok(require_same(&format!("the order numbers at {url}"), query(&url, sql)?, [orders])?)
         })?;
     }
@@ -287,7 +331,15 @@ fn mirror_rows(world: &World) -> CliResult<String> {
     let total = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), (it.spendable + it.held).to_string()]
     };
-    require_same("the sums of the journal", rows(sums)?, model.yen.wallets.iter().map(total))?;
+    // No wallet holds both tokens.
+    let totals = model.yen.wallets.iter().chain(&model.dollars.wallets).map(total);
+    require_same("the sums of the journal", rows(sums)?, totals)?;
+    let found = rows(
+        "SELECT external_id, amount FROM kanjo.payment_statuses
+         WHERE external_id LIKE 'sale-%' AND status <> 'failed'",
+    )?;
+    let sales = model.sales.iter().map(|(number, it)| vec![sale_number(*number), it.to_string()]);
+    require_same("the sales", found, sales)?;
     let found = rows(
         "SELECT concat_ws(' ', external_id, transaction_id, from_wallet, to_wallet, amount)
          FROM kanjo.payment_statuses WHERE external_id LIKE 'order-%' AND status <> 'failed'",
@@ -304,7 +356,7 @@ fn mirror_rows(world: &World) -> CliResult<String> {
     )?;
     Ok(format!(
         "{} orders; the journal adds up to every balance",
-        grouped(model.orders.len() as u64)
+        grouped((model.orders.len() + model.sales.len()) as u64)
     ))
 }
 
@@ -387,11 +439,29 @@ fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliRe
     // The members are still building their indexes.
     let checker = Checker::new(OUTCOME_TIMEOUT, Some(&run.shutdown));
     require_none(&checker.check_payments(&client, &payments)?)?;
+    verify_books(deployment, world)?;
     site.stop(|waited| waited >= STOP_TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
     let absent = payments.iter().filter(|it| !it.is_acknowledged()).count();
     let recorded = grouped((payments.len() - absent) as u64);
     let absent = grouped(absent as u64);
-    Ok(format!("exact balances; {recorded} receipts; none of {absent} expired or replayed ids"))
+    Ok(format!(
+        "exact balances; {recorded} receipts; none of {absent} replayed ids; `kanjo books verify` passes"
+    ))
+}
+
+/// Has an auditor compute every close and every interest payment again at the restored site.
+fn verify_books(deployment: &Deployment, world: &World) -> CliResult {
+    let [data, key, genesis] =
+        ["site/node-1", "auditor.key", "site/node-1/genesis.json"].map(|it| path(&world.dir, it));
+    deployment
+        .run_with("api-key create auditor --scope replicate", &["--data", &data, "--out", &key])?;
+    let options = ["--genesis", &genesis, "--api-key-file", &key];
+    let report = eventually(|| Ok(deployment.run_with("books verify --token USD", &options)?))?;
+    require_equal(
+        "the number of verified closes",
+        field::<Vec<Value>>(&report, "/closes")?.len(),
+        lock(&world.model).closes,
+    )
 }
 
 fn scan_logs(deployment: &mut Deployment) -> CliResult<String> {

@@ -4,19 +4,20 @@
 //! DIR/node-N/   the members of the financial zone      DIR/backup/, DIR/keys/   their backup
 //! DIR/retail/   the business zone's node               DIR/BANK/                a terminal
 //! DIR/home/     the operator's and the relayer's keys  DIR/logs/                the services' logs
+//! DIR/manager/  the Wallets Manager
 //! ```
 
+use super::calendar::Calendar;
+use super::issuer::{self, Issuer};
 use super::model::Model;
 use super::{SoakArgs, failure, lock, workloads};
-use crate::drill::common::ms;
 use kanjo_auth::{ApiKey, AuthDir};
 use kanjo_chaos::workload::{Account, Retries, Setback, Submitter, opening, wallet_of};
-use kanjo_chaos::{Cluster, Injector};
+use kanjo_chaos::{Cluster, Injector, Link};
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::home::{Home, OPERATOR};
-use kanjo_cli_kit::output::text::duration;
 use kanjo_cli_operate::init::{GenesisPlan, development_key, vsm_and_jpy, wallet_with_vsm};
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair, register};
 use kanjo_client::{Client, Limits};
@@ -28,15 +29,15 @@ use kanjo_testing::postgres::{self, Postgres};
 use kanjo_types::netting::NettingTimeouts;
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::{
-    Access, Address, Amount, Genesis, Hash, Membership, Operation, PublicKey, Refusal, TokenId,
-    WalletId,
+    Access, Address, Amount, Genesis, Hash, Membership, Operation, PublicKey, TokenId, WalletId,
 };
 use serde_json::Value;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The token of all workloads: the second of [`vsm_and_jpy`].
+/// The token of the workloads that sign for themselves: the second of [`vsm_and_jpy`].
 pub const YEN: TokenId = TokenId(2);
 /// Its mirror, the only token of the business zone.
 pub const MIRROR_TOKEN: TokenId = TokenId(1);
@@ -51,7 +52,16 @@ pub const BOUND_CUSTOMERS: usize = 20;
 pub const FUNDS: u64 = 1_000_000_000;
 /// The time after which an operation without an outcome fails the soak.
 pub const OUTCOME_TIMEOUT: Duration = Duration::from_secs(180);
+/// Each direction between two members: 10 ms, and 20 Mbit/s.
+pub const LINK: Link = Link {
+    latency: Duration::from_millis(10),
+    bytes_per_second: NonZeroU32::new(2_500_000).expect("it is not zero"),
+};
+/// How long members keep blocks: through the month after, but not the one after that.
+pub const RETENTION: &str = "40d";
 
+/// The zones' trusting period, which must outlast a jump of the calendar.
+const TRUSTING_PERIOD_MS: u64 = 90 * 86_400_000;
 const BACKOFF: Duration = Duration::from_millis(200);
 const RELAYER: &str = "relayer";
 /// The longest time for which a fault is held.
@@ -75,6 +85,7 @@ pub struct World {
     pub points: Address,
     /// The id of the terminals' roster.
     pub roster: Hash,
+    pub issuer: Issuer,
     pub model: Mutex<Model>,
 }
 
@@ -104,6 +115,7 @@ pub struct Deployment {
     pub postgres: Postgres,
     pub binaries: Binaries,
     pub dir: PathBuf,
+    pub calendar: Calendar,
 }
 
 fn plan(name: &str, home: &Home) -> CliResult<GenesisPlan> {
@@ -140,10 +152,8 @@ fn submitter(genesis: &Genesis, apis: &[String], retries: &Arc<Retries>) -> CliR
     let nodes = (0..apis.len()).map(client).collect::<Result<_, _>>()?;
     let valid_for = Duration::from_millis(genesis.rules.replay_window_ms / 2);
     let mut submitter = Submitter::new(genesis.chain_id(), valid_for, nodes, retries.clone());
-    // The replay window is so short that a fault can outlast a signature.
-    submitter.is_retried = |refusal| {
-        refusal.is_temporary() || matches!(refusal, Refusal::Expired | Refusal::AlreadyUsed)
-    };
+    // A node that lags may not know a new user yet.
+    submitter.is_retried = |refusal| refusal.is_temporary();
     Ok(submitter)
 }
 
@@ -169,12 +179,11 @@ fn create_cluster(
     sql_ports: &[u16],
 ) -> CliResult<Cluster> {
     let mut ledger = plan("Kanjo soak", home)?;
-    ledger.replay_window = args.window();
-    ledger.idempotency_window = args.window();
     ledger.contracts = Some(ledger.open_contracts());
     ledger.tokens = vsm_and_jpy(OPERATOR);
     ledger.wallets = vec![wallet_with_vsm(OPERATOR, Amount::ZERO)];
     let mut cluster = Cluster::create(binaries, dir, sql_ports.len(), 0, ledger)?;
+    cluster.limit_links(LINK);
     kanjo(&cluster, &["backup", "keygen", &path(dir, "keys")])?;
     // One key for all members, so that the mirror can fail over between them.
     let admin = ApiKey::generate()?;
@@ -186,21 +195,21 @@ fn create_cluster(
             ("backup-to", path(dir, "backup")),
             ("backup-key", path(dir, "keys/backup.key")),
             ("backup-interval", "10s".to_owned()),
-            ("keep", duration(ms(args.retention()))),
+            ("keep", RETENTION.to_owned()),
             ("snapshot-interval", (args.rate * 10).to_string()),
-            ("flush-interval-s", (args.retention().as_secs() / 5).to_string()),
+            ("flush-interval-s", (args.month().as_secs() / 5).to_string()),
             // The state outgrows this, so a node's memory must level off.
             ("cache-mib", "64".to_owned()),
         ];
         member.node_args.extend(options.map(|(name, value)| format!("--{name}={value}")));
-        member.node_args.push("--prune".to_owned());
+        member.node_args.extend(["--prune", "--sql-writes"].map(str::to_owned));
     }
     Ok(cluster)
 }
 
 impl Deployment {
     /// Starts everything in `dir`, and opens the accounts.
-    pub fn start(args: &SoakArgs, dir: &Path) -> CliResult<(Self, World)> {
+    pub fn start(args: &SoakArgs, dir: &Path, calendar: Calendar) -> CliResult<(Self, World)> {
         let binaries = Binaries::find(None, None)?;
         Binary::Sql.path().and(Binary::Services.path())?;
         let installed = postgres::find().ok_or_else(|| {
@@ -235,9 +244,11 @@ impl Deployment {
                 .collect::<CliResult<_>>()?,
             points: Address::default(),
             roster: Hash::default(),
+            issuer: Issuer::new()?,
             model: Mutex::new(Model::new()),
         };
-        let mut this = Self { services: Vec::new(), injector, postgres, binaries, dir: dir.into() };
+        let mut this =
+            Self { services: Vec::new(), injector, postgres, binaries, dir: dir.into(), calendar };
         let mirror = this.client_service("mirror", &["mirror"], &world);
         this.launch(mirror.option("--database", &world.mirror_url))?;
         let node = this.service(RETAIL, &["node"]).option("--data", dir.join(RETAIL));
@@ -247,6 +258,7 @@ impl Deployment {
         this.connect_zones(&world, &operator(&home, &retail)?, [&genesis, &retail])?;
         world.roster = this.start_terminals(&world)?;
         fund_netting(&world)?;
+        issuer::set_up(&mut this, &mut world, args.customers())?;
         workloads::create_tables(&world)?;
         Ok((this, world))
     }
@@ -256,7 +268,7 @@ impl Deployment {
     }
 
     /// Returns a service that is a client of all members.
-    fn client_service(&self, name: &str, subcommand: &[&str], world: &World) -> Service {
+    pub fn client_service(&self, name: &str, subcommand: &[&str], world: &World) -> Service {
         self.service(name, subcommand)
             .option("--home", self.dir.join("home"))
             .option("--node", world.apis.join(","))
@@ -268,7 +280,8 @@ impl Deployment {
         AuthDir::of(&self.dir.join("node-1")).admin_key()
     }
 
-    fn launch(&mut self, mut service: Service) -> CliResult {
+    /// Starts a service, which the faults then include.
+    pub fn launch(&mut self, mut service: Service) -> CliResult {
         start_service(&mut service, &self.injector.cluster)?;
         self.services.push(service);
         Ok(())
@@ -302,7 +315,10 @@ impl Deployment {
         governor: &Account,
         all: [&Genesis; 2],
     ) -> CliResult {
-        let [financial, retail] = all.map(|it| ClientTrust::new(&Membership::from_genesis(it), 0));
+        let [financial, retail] = all.map(|it| ClientTrust {
+            trusting_period_ms: TRUSTING_PERIOD_MS,
+            ..ClientTrust::new(&Membership::from_genesis(it), 0)
+        });
         let zones = world.zones();
         let allow = [register(RETAIL, zones.business, retail), zones.allow(YEN, true)];
         world.financial.execute(world.operator.draft(allow))?;

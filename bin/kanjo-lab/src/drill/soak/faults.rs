@@ -1,7 +1,9 @@
-//! The fault schedule: one fault at a time, with a recovery and a quiet period after each.
+//! The fault schedule: one fault at a time, with a recovery and a quiet period after each. The
+//! months turn between two faults.
 
-use super::deployment::{Deployment, start_service};
-use super::{Run, SoakArgs};
+use super::deployment::{Deployment, World, start_service};
+use super::month_end::turn_month;
+use super::{Run, SoakArgs, issuer};
 use crate::drill::common::ms;
 use kanjo_chaos::{Fault, FaultGroup, FaultSequence};
 use kanjo_cli_kit::error::CliResult;
@@ -19,16 +21,22 @@ pub enum Class {
     BitFlip,
     /// A service or the business zone's node is killed.
     Service,
+    /// More payments are offered than the deployment can take.
+    Peak,
 }
 
+/// How long a peak lasts.
+const PEAK: Duration = Duration::from_secs(4);
+
 /// The classes take turns in this order, so that a short run has each of them too.
-const ROTATION: [Class; 7] = {
-    use Class::{BitFlip, Network, Process, Service};
-    [Process, Network, Service, BitFlip, Process, Network, Service]
+const ROTATION: [Class; 8] = {
+    use Class::{BitFlip, Network, Peak, Process, Service};
+    [Process, Network, Service, Peak, BitFlip, Process, Network, Service]
 };
 
 impl Class {
-    pub const ALL: [Self; 4] = [Self::Process, Self::Network, Self::BitFlip, Self::Service];
+    pub const ALL: [Self; 5] =
+        [Self::Process, Self::Network, Self::BitFlip, Self::Service, Self::Peak];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -36,6 +44,7 @@ impl Class {
             Self::Network => "network",
             Self::BitFlip => "bit flip",
             Self::Service => "service killed",
+            Self::Peak => "peak",
         }
     }
 
@@ -45,7 +54,7 @@ impl Class {
             Self::Process => matches!(group, FaultGroup::Kill | FaultGroup::Sentinel),
             Self::Network => *group == FaultGroup::Partition,
             Self::BitFlip => matches!(fault, Fault::FlipLeader | Fault::FlipAndKill),
-            Self::Service => false,
+            Self::Service | Self::Peak => false,
         };
         let own = Fault::ALL.into_iter().filter(is_own).map(|(_, fault)| fault);
         FaultSequence::new(own.filter(|fault| fault.fits(3)).collect(), true)
@@ -62,20 +71,37 @@ pub struct Injection {
     pub recovery: Duration,
 }
 
-/// Injects faults until the run has lasted its duration or has failed.
-pub fn inject_all(run: &Run, deployment: &mut Deployment, args: &SoakArgs) -> Vec<Injection> {
+/// Injects faults and turns the months, until the run has lasted its duration or has failed.
+pub fn inject_all(
+    run: &Run,
+    deployment: &mut Deployment,
+    world: &World,
+    args: &SoakArgs,
+) -> Vec<Injection> {
     let started_at = run.started_at;
     deployment.injector.log =
         Box::new(move |text| note(&format!("{:>6} s  {text}", started_at.elapsed().as_secs())));
     let mut sequences = Class::ALL.map(|class| (class, class.sequence()));
     let mut next_service = deployment.injector.rng.below(deployment.services.len() as u64) as usize;
     let (mut injections, quiet_ms) = (Vec::new(), (ms(args.duration) / 150).clamp(4_000, 24_000));
+    let mut closes = 0;
     for class in ROTATION.into_iter().cycle() {
+        if closes < args.closes()
+            && started_at.elapsed().as_secs() >= args.month().as_secs() * (closes + 1)
+        {
+            closes += 1;
+            let month = deployment.calendar.today.strftime("%B %Y");
+            match turn_month(run, deployment, world) {
+                Ok(()) => run.log(&format!("{month} is closed")),
+                Err(error) => run.fail(format!("the close of {month}: {}", error.message)),
+            }
+        }
         let quiet = deployment.injector.random_duration(quiet_ms / 4, quiet_ms);
         deployment.injector.wait(quiet.min(args.duration.saturating_sub(started_at.elapsed())));
         report_exits(run, deployment);
         let from = started_at.elapsed();
-        if from >= args.duration || run.is_over() || run.shutdown.is_requested() {
+        let is_complete = from >= args.duration && closes == args.closes();
+        if is_complete || run.is_over() || run.shutdown.is_requested() {
             break;
         }
         let sequence = sequences.iter_mut().find(|(of, _)| *of == class);
@@ -83,6 +109,13 @@ pub fn inject_all(run: &Run, deployment: &mut Deployment, args: &SoakArgs) -> Ve
             Some(fault) => {
                 deployment.injector.inject(fault);
                 fault.name()
+            }
+            None if class == Class::Peak => {
+                match issuer::peak(world, PEAK) {
+                    Ok(paid) => run.log(&format!("peak of {paid} further payments")),
+                    Err(error) => run.fail(format!("a peak: {}", error.message)),
+                }
+                class.name().to_owned()
             }
             None => {
                 next_service = (next_service + 1) % deployment.services.len();

@@ -1,7 +1,8 @@
-//! `kanjo drill soak`: all features at once on three nodes, under kills, partitions and bit flips.
+//! `kanjo drill soak`: a year of all features at once on three nodes, under faults and peaks.
 //!
 //! ```text
 //!  workloads ──▶ 3 nodes, each with SQL, backups, snapshots and pruning ◀── faults, one at a time
+//!      │            ├ Wallets Manager ──▶ webhook                    ◀── month ends
 //!      │            ├ mirror ──▶ PostgreSQL
 //!      │            ├ relayer ◀─▶ a business zone
 //!      ▼            └ 3 netting terminals
@@ -14,15 +15,20 @@
 //! - A client repeats an operation until it knows the outcome, so the model is exact.
 //! - A run that has failed still makes its final checks, writes its report and keeps its data.
 
+mod calendar;
 mod checks;
 mod deployment;
 mod faults;
+mod issuer;
 mod model;
 mod monitor;
+mod month_end;
+mod receiver;
 mod report;
 mod workloads;
 
 use super::common::{check_interrupt, finish, ms};
+use calendar::Calendar;
 use clap::Args;
 use deployment::Deployment;
 use kanjo_chaos::workload::lock;
@@ -32,30 +38,36 @@ use kanjo_cli_kit::output::text::{duration, note, parse_duration};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use report::Report;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 /// The help text below the options.
 pub const HELP: &str = "Examples:\n  kanjo drill soak --report soak.md\n  \
     kanjo drill soak --duration 3m --rate 40 --seed 7\n\n\
-    Runs payments with order numbers, holds, SQL and its mirror, contracts, a business zone\n\
-    and both kinds of netting on three nodes that back up, build snapshots and prune. Meanwhile\n\
-    it kills processes, partitions the network and flips bits. At the end, every node, the\n\
-    mirror and the restored backup must agree exactly with what the clients were told, and the\n\
-    whole history is audited. It needs PostgreSQL, and for an hour about 5 GiB of disk space.";
+    Runs dollar payments through a Wallets Manager with a webhook, beside holds, SQL and its\n\
+    mirror, contracts, a business zone and netting, on three nodes with slow links that back up\n\
+    and prune. The clocks jump through up to twelve months, each with interest and a close.\n\
+    Meanwhile it kills processes, partitions the network, flips bits and overloads the ledger.\n\
+    At the end, every node, the mirror, the webhook and the restored backup must agree exactly\n\
+    with what the clients were told, and the whole history is audited. It needs PostgreSQL,\n\
+    libfaketime, and for an hour tens of GiB of disk space.";
 
 /// The shortest run in which the members can prune and each group of faults occurs.
 const DURATION_MIN: Duration = Duration::from_secs(180);
+/// The longest run, whose months each still fit into one day.
+const DURATION_MAX: Duration = Duration::from_secs(7 * 86_400);
+/// The least time for a month. A run that cannot give that to twelve has fewer months.
+const MONTH_MIN: Duration = Duration::from_secs(45);
 
 /// Options of `kanjo drill soak`.
 #[derive(Debug, Args)]
 pub struct SoakArgs {
-    /// How long the load and the faults last: at least 3m.
+    /// How long the load and the faults last: from 3m to 7d. A whole year needs 10m.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     duration: Duration,
-    /// Payments with order numbers per second. The other workloads keep in proportion.
-    #[arg(long, value_name = "N", default_value_t = 50,
+    /// Payments through the Wallets Manager per second. The other workloads keep in proportion.
+    #[arg(long, value_name = "N", default_value_t = 300,
         value_parser = clap::value_parser!(u64).range(20..=2_000))]
     rate: u64,
     /// Seed of the faults and the operations. Their timing is not reproducible.
@@ -70,14 +82,19 @@ pub struct SoakArgs {
 }
 
 impl SoakArgs {
-    /// Returns how long members keep blocks. It is short so that they prune during the run.
-    fn retention(&self) -> Duration {
-        Duration::from_secs((self.duration.as_secs() / 12).clamp(60, 300))
+    /// Returns the number of months that end. One more begins, and stays open.
+    fn closes(&self) -> u64 {
+        (self.duration.as_secs() / MONTH_MIN.as_secs() - 1).min(12)
     }
 
-    /// Returns the ledger's replay window and its idempotency window. Snapshots trail by both.
-    fn window(&self) -> Duration {
-        Duration::from_secs(self.retention().as_secs() / 3)
+    /// Returns the real time for each month.
+    fn month(&self) -> Duration {
+        Duration::from_secs(self.duration.as_secs() / (self.closes() + 1))
+    }
+
+    /// Returns the number of the issuer's customers.
+    fn customers(&self) -> usize {
+        self.rate as usize * 10
     }
 }
 
@@ -85,6 +102,8 @@ impl SoakArgs {
 struct Run {
     started_at: Instant,
     is_over: AtomicBool,
+    /// Each step of a workload holds this shared, so that the calendar can pause them all.
+    steps: RwLock<()>,
     failures: Mutex<Vec<String>>,
     shutdown: ShutdownSignal,
 }
@@ -115,6 +134,10 @@ pub fn run(ctx: &Context, args: &SoakArgs) -> CliResult {
     if args.duration < DURATION_MIN {
         return Err(CliError::usage("--duration must be at least 3m, or no member would prune"));
     }
+    if args.duration > DURATION_MAX {
+        return Err(CliError::usage("--duration must be at most 7d"));
+    }
+    let calendar = Calendar::start()?;
     let temporary = tempfile::Builder::new().prefix("kanjo-soak").tempdir();
     let mut temporary = temporary.map_err(|error| CliError::new("file", error))?;
     let dir = args.data.as_deref().unwrap_or(temporary.path());
@@ -123,7 +146,7 @@ pub fn run(ctx: &Context, args: &SoakArgs) -> CliResult {
         let message = format!("{} already exists", dir.display());
         return Err(CliError::new("already_exists", message).hint("choose another --data"));
     }
-    let report = soak(args, &dir)
+    let report = soak(args, &dir, calendar)
         .and_then(|report| finish(ctx, &report, args.report.as_deref(), "the soak failed"));
     if report.as_ref().is_err_and(|it| it.code != "interrupted") && dir.join("logs").exists() {
         temporary.disable_cleanup(args.data.is_none());
@@ -132,19 +155,19 @@ pub fn run(ctx: &Context, args: &SoakArgs) -> CliResult {
     report
 }
 
-fn soak(args: &SoakArgs, dir: &Path) -> CliResult<Report> {
+fn soak(args: &SoakArgs, dir: &Path, calendar: Calendar) -> CliResult<Report> {
     let shutdown = ShutdownSignal::listen(false)?;
     note("Starting the cluster, the business zone, PostgreSQL and the services");
-    let (mut deployment, world) = Deployment::start(args, dir)?;
+    let (mut deployment, world) = Deployment::start(args, dir, calendar)?;
     let started_at = Instant::now();
     let is_over = false.into();
     let failures = Mutex::default();
-    let run = Run { started_at, is_over, failures, shutdown };
+    let run = Run { started_at, is_over, steps: RwLock::default(), failures, shutdown };
     let monitor = monitor::Monitor::new(&mut deployment, args.duration);
     let (samples, activity, faults) = std::thread::scope(|scope| {
         let samples = scope.spawn(|| monitor.watch(&run, &world));
         let activity = scope.spawn(|| workloads::run_all(&run, &world, args));
-        let faults = faults::inject_all(&run, &mut deployment, args);
+        let faults = faults::inject_all(&run, &mut deployment, &world, args);
         run.is_over.store(true, Ordering::Relaxed);
         let panicked = |_| failure("a thread panicked");
         CliResult::Ok((
@@ -162,7 +185,8 @@ fn soak(args: &SoakArgs, dir: &Path) -> CliResult<Report> {
             args.seed
         ),
         duration: args.duration,
-        retention: args.retention(),
+        closes: args.closes(),
+        customers: args.customers(),
         postgres: deployment.postgres.name.clone(),
         samples,
         activity,

@@ -1,7 +1,8 @@
 //! The model: the state that follows from the acknowledged operations.
 
-use super::deployment::YEN;
+use super::deployment::{World, YEN};
 use super::failure;
+use super::issuer::DOLLAR;
 use kanjo_chaos::checker::Balances;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_types::{PendingId, TransactionId, WalletId};
@@ -24,11 +25,22 @@ pub struct Hold {
     pub payer: usize,
     pub payee: usize,
     pub amount: u64,
+    pub expires_ms: u64,
 }
 
 /// The expected state.
 #[derive(Debug)]
 pub struct Model {
+    /// The issuer's dollars, in cents.
+    pub dollars: Balances,
+    /// The number and the cents of each sale that was paid.
+    pub sales: Vec<(u64, u64)>,
+    /// The numbers of the sales that lacked the funds.
+    pub declined_sales: Vec<u64>,
+    /// The number of months that are closed.
+    pub closes: usize,
+    /// The cents of each of the issuer's customers at the start of the open month.
+    pub opening: BTreeMap<WalletId, i128>,
     /// The yen of the financial zone.
     pub yen: Balances,
     /// The banks' yen in the confidential netting.
@@ -46,6 +58,11 @@ impl Model {
     /// Returns the state of a new ledger.
     pub fn new() -> Self {
         Self {
+            dollars: Balances::new(DOLLAR),
+            sales: Vec::new(),
+            declined_sales: Vec::new(),
+            closes: 0,
+            opening: BTreeMap::new(),
             yen: Balances::new(YEN),
             hidden_balances: Vec::new(),
             points: BTreeMap::new(),
@@ -53,6 +70,15 @@ impl Model {
             holds: Vec::new(),
             invoices: BTreeMap::new(),
         }
+    }
+
+    /// Returns the money of the holds that have expired by `now_ms`.
+    pub fn expire_holds(&mut self, world: &World, now_ms: u64) -> CliResult {
+        for hold in self.holds.extract_if(.., |it| it.expires_ms <= now_ms) {
+            let amount = i128::from(hold.amount);
+            self.yen.change(world.customer(hold.payer)?.wallet, amount, -amount);
+        }
+        Ok(())
     }
 
     pub fn pay_points(&mut self, from: WalletId, to: WalletId, amount: u64) {

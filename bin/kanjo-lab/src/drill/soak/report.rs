@@ -1,13 +1,14 @@
 //! The report of `kanjo drill soak`.
 
 use super::checks::{Check, operations_by_part};
+use super::deployment::{LINK, RETENTION};
 use super::faults::{Class, Injection};
 use super::monitor::{MemberSample, Samples};
 use super::workloads::{Activity, Completion, PAYMENTS};
 use crate::drill::common::{DrillReport, ms, setup_section};
 use crate::report::chart::{self, Band, Panel};
 use crate::report::{Section, Table};
-use kanjo_cli_kit::output::text::{duration, grouped};
+use kanjo_cli_kit::output::text::grouped;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +18,10 @@ pub struct Report {
     /// The options that repeat the run.
     pub options: String,
     pub duration: Duration,
-    /// How long the members kept blocks.
-    pub retention: Duration,
+    /// The number of months that had to be closed.
+    pub closes: u64,
+    /// The number of the issuer's customers.
+    pub customers: usize,
     /// The name and version of the mirror's database.
     pub postgres: String,
     pub samples: Samples,
@@ -44,6 +47,7 @@ fn band(fault: &Injection) -> Band {
         Class::Network => "#ee9922",
         Class::BitFlip => "#8844cc",
         Class::Service => "#888888",
+        Class::Peak => "#2288cc",
     };
     Band { from: fault.from, to: fault.to, name: fault.class.name(), colour }
 }
@@ -75,10 +79,15 @@ impl DrillReport for Report {
     fn details(&self) -> Vec<Section> {
         let setup = setup_section(&format!("soak {}", self.options)).paragraph(format!(
             "[The soak](../internals/simulation.md#the-soak) ran three nodes with their sentinels\n\
-             and SQL servers, a business zone, its relayer, three netting terminals, the mirror,\n\
-             {} and the clients. The members kept blocks for at least {}.",
+             and SQL servers, a Wallets Manager with {} customers, a business zone, its relayer,\n\
+             three netting terminals, the mirror, {} and the clients.\n\
+             Each link between the nodes had {} ms and {} Mbit/s. {} months ended, and the members\n\
+             kept blocks for at least {RETENTION}.",
+            grouped(self.customers as u64),
             self.postgres,
-            duration(ms(self.retention)),
+            ms(LINK.latency),
+            LINK.bytes_per_second.get() / 125_000,
+            self.closes,
         ));
         vec![setup, self.workloads(), self.latency(), self.memory(), self.disk(), self.faults()]
     }
@@ -144,7 +153,11 @@ impl Report {
             Panel::new(format!("median latency, ms, cut off at {ceiling}"), medians),
             Panel::new("longest latency, ms", buckets.iter().map(|all| percentile(all, 100))),
         ];
-        self.chart("Latency", "The payments with order numbers. Bands mark the faults.", &panels)
+        self.chart(
+            "Latency",
+            "The paced payments through the Wallets Manager. Bands mark the faults and peaks.",
+            &panels,
+        )
     }
 
     fn memory(&self) -> Section {
@@ -157,8 +170,7 @@ impl Report {
             Panel { title: "services, MiB".to_owned(), lines: services.collect() },
         ];
         let explanation = "Anonymous resident memory, which is 0 while a process is down. A node\n\
-            has a cache of 64 MiB. A SQL server holds all rows, so it grows with the order\n\
-            numbers.";
+            has a cache of 64 MiB.";
         self.chart("Memory", explanation, &panels)
     }
 

@@ -8,7 +8,7 @@ use super::deployment::{
     BANKS, BOUND_CUSTOMERS, CUSTOMERS, FUNDS, MIRROR_TOKEN, OUTCOME_TIMEOUT, World, YEN,
 };
 use super::model::{Hold, Order};
-use super::{Run, SoakArgs, failure, lock};
+use super::{Run, SoakArgs, failure, issuer, lock};
 use crate::bench::sql::client::Session;
 use kanjo_api::zones::OrderStatus;
 use kanjo_chaos::workload::{Draft, Setback};
@@ -27,6 +27,7 @@ use kanjo_types::{
     Address, Amount, Operation, OrderId, PendingId, ResultCode, ScheduleId, WalletId,
 };
 use std::ops::ControlFlow;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 /// Payments with order numbers in one request.
@@ -38,7 +39,9 @@ const INTERVAL_S_MAX: u64 = 8;
 /// The rows of the table `takings`. They are few, so that SQL transactions conflict.
 const TILLS: u64 = 4;
 /// The name of the workload whose latency is plotted.
-pub const PAYMENTS: &str = "payments with order numbers";
+pub const PAYMENTS: &str = "payments through the Wallets Manager";
+/// How long a hold lasts: beyond the pruning of its block, and never until a busy day.
+const HOLD_MS: u64 = 75 * 86_400_000;
 
 /// One step of a workload.
 struct Step<'a> {
@@ -58,15 +61,16 @@ struct Workload {
     step: fn(&mut Step<'_>) -> CliResult<u64>,
 }
 
-const WORKLOADS: [Workload; 8] = [
-    Workload { name: PAYMENTS, interval: ORDERS_PER_REQUEST, clients: 4, step: pay_orders },
-    Workload { name: "hold operations", interval: 40, clients: 2, step: hold },
-    Workload { name: "SQL transactions", interval: 50, clients: 2, step: pay_invoice },
-    Workload { name: "contract calls", interval: 50, clients: 2, step: call_contracts },
-    Workload { name: "zone orders", interval: 70, clients: 2, step: pay_in_zone },
-    Workload { name: "gridlocks resolved", interval: 400, clients: 1, step: resolve_gridlock },
-    Workload { name: "confidential nettings", interval: 2_000, clients: 1, step: net_in_secret },
-    Workload { name: "fresh mirror reads", interval: 1_000, clients: 1, step: read_mirror },
+const WORKLOADS: [Workload; 9] = [
+    Workload { name: PAYMENTS, interval: 1, clients: 96, step: |it| issuer::sell(it.world) },
+    Workload { name: "signed payments", interval: 60, clients: 4, step: pay_orders },
+    Workload { name: "hold operations", interval: 240, clients: 2, step: hold },
+    Workload { name: "SQL transactions", interval: 300, clients: 2, step: pay_invoice },
+    Workload { name: "contract calls", interval: 300, clients: 2, step: call_contracts },
+    Workload { name: "zone orders", interval: 420, clients: 2, step: pay_in_zone },
+    Workload { name: "gridlocks resolved", interval: 2_400, clients: 1, step: resolve_gridlock },
+    Workload { name: "confidential nettings", interval: 12_000, clients: 1, step: net_in_secret },
+    Workload { name: "fresh mirror reads", interval: 6_000, clients: 1, step: read_mirror },
 ];
 
 /// A step that has ended.
@@ -96,6 +100,7 @@ pub fn run_all(run: &Run, world: &World, args: &SoakArgs) -> Activity {
                 return Ok(ControlFlow::Break(()));
             }
             let rng = SeededRng::new(seed.wrapping_add(number));
+            let _under_way = run.steps.read().unwrap_or_else(PoisonError::into_inner);
             match (workload.step)(&mut Step { world, number, rng }) {
                 Ok(operations) => {
                     let at = run.started_at.elapsed();
@@ -210,7 +215,9 @@ fn hold(step: &mut Step<'_>) -> CliResult<u64> {
         let is_due = !holds.is_empty() && step.below(5) < 2;
         is_due.then(|| holds.swap_remove(step.below(holds.len())))
     };
-    let Some(Hold { id: pending, payer, payee, amount }) = open else { return place_hold(step) };
+    let Some(Hold { id: pending, payer, payee, amount, .. }) = open else {
+        return place_hold(step);
+    };
     let payer = world.customer(payer)?;
     let payee = world.customer(payee)?;
     let captured = match step.below(3) {
@@ -235,12 +242,13 @@ fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
     let amount = step.amount();
     let from = world.customer(payer)?;
     let expires_soon = step.one_in(4);
+    let expires_ms = now_ms() + if expires_soon { 3_000 } else { HOLD_MS };
     let reserve = Operation::Reserve(Reserve {
         token: YEN,
         from: from.wallet,
         to: world.customer(payee)?.wallet,
         amount: yen(amount),
-        expires_ms: now_ms() + if expires_soon { 3_000 } else { 30 * 86_400_000 },
+        expires_ms,
         agent: None,
         linked: false,
         reference: String::new(),
@@ -256,7 +264,7 @@ fn place_hold(step: &mut Step<'_>) -> CliResult<u64> {
     if !expires_soon {
         let mut model = lock(&world.model);
         model.yen.change(from.wallet, -i128::from(amount), amount.into());
-        model.holds.push(Hold { id, payer, payee, amount });
+        model.holds.push(Hold { id, payer, payee, amount, expires_ms });
     }
     Ok(1)
 }
@@ -300,10 +308,11 @@ pub fn create_tables(world: &World) -> CliResult {
     Ok(())
 }
 
-/// Returns a query whose every snapshot must give `0 0`: the yen that are missing from the wallets,
-/// and from the takings. The user tables are in `schema`.
+/// Returns a query whose every snapshot must give `0 0`: the money that is missing from the
+/// wallets, and from the takings. The user tables are in `schema`.
 fn imbalance_query(world: &World, schema: &str) -> String {
     let in_wallets = lock(&world.model).yen.supply - i128::from(FUNDS) * BANKS.len() as i128;
+    let in_wallets = in_wallets + lock(&world.model).dollars.supply;
     format!(
         "SELECT {in_wallets} - (SELECT sum(balance + reserved) FROM kanjo.wallet_states),
             (SELECT coalesce(sum(amount), 0) FROM {schema}.invoices)
@@ -362,7 +371,7 @@ fn read_mirror(step: &mut Step<'_>) -> CliResult<u64> {
     let url = &step.world.mirror_url;
     let sql = imbalance_query(world, "ledger_public");
     world.retries.run(|| require_balanced(url, &sql))?;
-    let Some(recent) = lock(&world.model).invoices.keys().nth_back(10).copied() else {
+    let Some(recent) = lock(&world.model).invoices.keys().nth_back(3).copied() else {
         return Ok(0);
     };
     let sql = format!("SELECT id FROM ledger_public.invoices WHERE id = {recent}");
