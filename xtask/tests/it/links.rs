@@ -95,7 +95,8 @@ fn pages_that_sources_mention_exist() {
     let (root, mut broken) = (root(), Vec::new());
     for source in files(&root, &["rs", "toml"]) {
         for path in mentioned_paths(&fs::read_to_string(&source).unwrap()) {
-            if !resolves(&root, &source, path) {
+            // A page of the site is built from its Markdown.
+            if !resolves(&root, &source, &path.replace(".html", ".md")) {
                 broken.push(format!("{}: {path}", source.display()));
             }
         }

@@ -388,7 +388,7 @@ fn vectors_cover_every_operation_record_and_table() {
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
     assert_eq!(tags("Operation").len(), 78);
-    assert_eq!(tags("Record").len(), 49);
+    assert_eq!(tags("Record").len(), 50);
     assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined

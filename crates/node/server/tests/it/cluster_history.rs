@@ -379,11 +379,12 @@ fn a_leader_whose_log_hangs_finds_its_payment_stores_no_certificate_and_steps_do
     }
     wait(&mut cluster, "it steps down", |cluster| !cluster.leads(leader));
     assert_ne!(cluster.wait_leader(), leader, "another member takes payments");
-    let certificates = std::fs::read(&files_in(&dir.join("certificates"), ".seg")[0]).unwrap();
-    let frames = certificates.chunks(512).flat_map(kanjo_store::log::FrameHeader::decode);
-    assert!(
-        frames.map(|it| it.first_height + u64::from(it.block_count)).max().unwrap() <= paid[0].1
-    );
+    // There is no file if the log hung before the first certificate was stored.
+    for file in files_in(&dir.join("certificates"), ".seg") {
+        let certificates = std::fs::read(file).unwrap();
+        let mut frames = certificates.chunks(512).flat_map(kanjo_store::log::FrameHeader::decode);
+        assert!(frames.all(|it| it.first_height + u64::from(it.block_count) <= paid[0].1));
+    }
     cluster.members[leader].is_log_hung.store(false, Ordering::Release);
     assert_serves(&mut cluster, leader, &paid);
     assert_no_damage(&mut cluster);

@@ -225,7 +225,7 @@ fn a_capture_at_another_bank_counts_once_and_is_shown_in_each_partys_token() {
         from,
         to,
         amount: Amount(1_000),
-        expires_ms: kanjo_client::now_ms() + 600_000,
+        expires_ms: crate::common::NOON + 3_600_000,
         agent: None,
         linked: false,
         reference: String::new(),

@@ -85,7 +85,8 @@ impl Run {
                 let settled = Amount(it.received.settled.0.saturating_add(amount / 4));
                 let (token, other) = (it.token, it.other);
                 let confirmation = Operation::ConfirmSettlement { token, other, settled };
-                (confirmation, vec![self.owner(it.terms.wallet)])
+                let owner = vec![self.owner(it.terms.wallet)];
+                (confirmation, [self.holders(token, Role::Issuer), owner].concat())
             }
             // The payments of every other kind then cross banks too.
             Kind::SetBank => {
