@@ -64,6 +64,7 @@ fn a_face_pays_and_strangers_are_refused() {
     let dev = DevLedger::start(&[]);
     let mut example = dev.command(checkout("examples/face/pay.sh"));
     example.arg(models).arg(dir.path()).current_dir(dir.path()).env("PYTHON", "face-python");
+    example.env("KANJO_HOME", dev.dir.path().join("kanjo-dev/home"));
     let printed = output(example.env("KANJO_PASSPHRASE", "a long and random passphrase"));
     assert!(printed.contains("Paid 12.5"), "{printed}");
 }
