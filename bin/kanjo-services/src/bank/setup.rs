@@ -108,7 +108,6 @@ pub struct CompanyArgs {
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
     /// An account that its files may pay, besides those of the bank's companies. Can be repeated.
-    /// TOKEN is the deposit token of the payee's bank, if that is another one.
     #[arg(long = "payee", value_name = "ACCOUNT=WALLET[=NAME]")]
     payees: Vec<String>,
     /// A person who makes requests. Can be repeated.

@@ -303,21 +303,16 @@ fn zone(deployment: &Deployment, world: &World) -> Result<String, Setback> {
     Ok(format!("`kanjo zone check` proves {BOUND_CUSTOMERS} bindings equal"))
 }
 
-fn number(output: &Value, pointer: &str) -> CliResult<u64> {
-    let number = output.pointer(pointer).and_then(Value::as_u64);
-    number.ok_or_else(|| failure(format!("there is no number at {pointer} in {output}")))
-}
-
 fn mirror_check(deployment: &Deployment, world: &World) -> CliResult<String> {
     let key = deployment.admin_key();
     let genesis = path(&world.dir, "node-1/genesis.json");
     let common = ["--database", &world.mirror_url, "--api-key-file", &key.display().to_string()];
     let mirror = |args: &[&str]| kanjo(&deployment.injector.cluster, &[args, &common].concat());
     let status = mirror(&["mirror", "status", "--wait", "2m"])?;
-    require_equal("the start of its history", number(&status, "/history_from")?, 0)?;
+    require_equal("the start of its history", field::<u64>(&status, "/history_from")?, 0)?;
     let report = mirror(&["mirror", "check", "--genesis", &genesis])?;
-    let from = number(&report, "/checked_from")?;
-    let to = number(&report, "/height")?;
+    let from = field::<u64>(&report, "/checked_from")?;
+    let to = field::<u64>(&report, "/height")?;
     Ok(format!("the state, and the unpruned blocks {} to {}", grouped(from), grouped(to)))
 }
 
@@ -402,18 +397,18 @@ fn restore(deployment: &Deployment) -> CliResult<String> {
     let args = ["restore", "--from", &from, "--key", &key, "--site", &site];
     let report = kanjo(&deployment.injector.cluster, &args)?;
     require_equal("the list of missing members", report.get("missing_members"), Some(&json!([])))?;
-    Ok(format!("all members, up to block {}", grouped(number(&report, "/tip/height")?)))
+    Ok(format!("all members, up to block {}", grouped(field::<u64>(&report, "/tip/height")?)))
 }
 
 /// Audits the restored log, which must reach `height`, where the cluster was before it stopped.
 fn verify_history(deployment: &Deployment, height: u64) -> CliResult<String> {
     let report = verify(deployment, "site/node-1")?;
     require_equal("the audit's snapshot", report.get("snapshot"), Some(&Value::Null))?;
-    let blocks = number(&report, "/blocks")?;
+    let blocks = field::<u64>(&report, "/blocks")?;
     if blocks <= height {
         return Err(failure(format!("it has {blocks} blocks, but block {height} was final")));
     }
-    let transactions = grouped(number(&report, "/transactions")?);
+    let transactions = grouped(field::<u64>(&report, "/transactions")?);
     Ok(format!("{} blocks and {transactions} transactions from the genesis", grouped(blocks)))
 }
 

@@ -118,8 +118,8 @@ impl Monitor {
                     Some(format!("; {name}: {memory}, disk {disk}, log from {first_height}"))
                 };
                 let members: String = samples.members.iter().filter_map(describe).collect();
-                let orders = grouped(lock(&world.model).sales.len() as u64);
-                run.log(&format!("{orders} sales paid{members}"));
+                let sales = grouped(lock(&world.model).sales.len() as u64);
+                run.log(&format!("{sales} sales paid{members}"));
             }
             due += self.interval;
             std::thread::sleep(due.saturating_sub(run.started_at.elapsed()));
