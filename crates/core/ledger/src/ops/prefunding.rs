@@ -85,7 +85,7 @@ fn change_hold(
 pub(super) fn draw(tx: &mut Transaction<'_>, agreement: Agreement) -> Result<bool, ResultCode> {
     let mut debtor = agreement.of_debtor();
     let amount = covered(&debtor.own);
-    let mut payment = debtor.settlement(amount);
+    let mut payment = Movement { reason: MoveReason::PrefundingDraw, ..debtor.settlement(amount) };
     payment.posting.from = Account::Reserved(debtor.own.terms.wallet);
     // Void terms of the creditor may name a thief's wallet. Those of the debtor are no obstacle,
     // or it could stop the payment by revoking its authority.

@@ -170,10 +170,21 @@ pub fn reversed_order(world: &mut World) -> Movement {
     Leg::Debit.of(between_zone_wallets(world, reversal)).except(&["payee closed"], "exempt")
 }
 
+/// The step in which the banks settle.
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    /// A payment from Ann's customer to Bob's.
+    Payment,
+    /// The round after that payment.
+    Round,
+    /// That round, when Ann has nothing but her prefunding.
+    Draw,
+}
+
 /// Makes Ann and Bob the banks, which settle in a token that has the world's rules but no
-/// reversals. Returns a payment from Ann's customer to Bob's, or the round after it if `is_round`.
-fn settlement(world: &mut World, mode: SettlementMode, is_round: bool) -> Movement {
-    let charter = Policy { reversal: None, ..world.charter.clone() };
+/// reversals.
+fn settlement(world: &mut World, mode: SettlementMode, step: Step) -> Movement {
+    let charter = Policy { reversal: None, seizable: step != Step::Draw, ..world.charter.clone() };
     let token = world.create_token(Financial, "RESERVE", charter);
     let other = create_token(&mut world.zones.fz, "OTHER", Policy::default(), &[]);
     // Otherwise their wallets could not be closed.
@@ -185,26 +196,39 @@ fn settlement(world: &mut World, mode: SettlementMode, is_round: bool) -> Moveme
     let payment = payment(world, "dan", PLAIN, ("cat", other));
     let movement = if !agreed.is_ok() {
         ann_to_bob(world, move |_| agreed.code().to_owned())
-    } else if is_round {
+    } else if step == Step::Payment {
+        signed(world, "dan", payment)
+    } else {
+        if step == Step::Draw {
+            let prefund =
+                Operation::PrefundInterbank { token: PLAIN, other, amount: Amount(AMOUNT) };
+            world.zones.ok(Financial, &["ann"], prefund);
+            for (name, rest) in [("ann", FUNDS - AMOUNT), ("bob", FUNDS)] {
+                let [from, to] = [name, RELAYER].map(|it| world.zones.fz.wallet(it));
+                world.zones.ok(Financial, &[name], crate::economy::transfer(token, from, to, rest));
+            }
+        }
         world.zones.ok(Financial, &["dan"], payment);
         signed(world, "bob", Operation::NetInterbank { token: other, settlement_token: token })
-    } else {
-        signed(world, "dan", payment)
     };
     Movement { token, is_netted: mode == SettlementMode::Netting, ..movement }
 }
 
 pub fn immediate_settlement(world: &mut World) -> Movement {
-    settlement(world, SettlementMode::Immediate, false)
+    settlement(world, SettlementMode::Immediate, Step::Payment)
 }
 
 pub fn netting_round(world: &mut World) -> Movement {
-    settlement(world, SettlementMode::Netting, true)
+    settlement(world, SettlementMode::Netting, Step::Round)
+}
+
+pub fn draw(world: &mut World) -> Movement {
+    settlement(world, SettlementMode::Netting, Step::Draw)
 }
 
 /// A payment that only creates a debt. It needs no funds, but the other rules bind both banks.
 pub fn netted_payment(world: &mut World) -> Movement {
-    settlement(world, SettlementMode::Netting, false).except(&["floor and credit"], "–")
+    settlement(world, SettlementMode::Netting, Step::Payment).except(&["floor and credit"], "–")
 }
 
 pub fn prefunding(world: &mut World) -> Movement {

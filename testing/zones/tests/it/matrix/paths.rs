@@ -75,6 +75,7 @@ pub fn of(movement: &str) -> Vec<Path> {
             vec![banks::immediate_settlement, banks::netting_round, banks::netted_payment]
         }
         "Prefunding of a bank's debt to another" => vec![banks::prefunding],
+        "Settlement from prefunding" => vec![banks::draw],
         "Reversal" => [
             vec![reversed as Path, partly_reversed, banks::reversed_order],
             banks::legs!(banks::reversed),

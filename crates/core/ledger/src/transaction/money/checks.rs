@@ -1,10 +1,9 @@
 //! The rules that can stop a movement without looking at the payer's funds. They change nothing.
 
-use crate::transaction::money::reason::{MoveReason, Rule, Rules};
+use crate::transaction::money::reason::{Rule, Rules};
 use crate::transaction::money::{Actor, Delegate, Movement};
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::Account;
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
@@ -13,10 +12,7 @@ use kanjo_types::{Amount, TokenId, UserId, WalletId};
 
 impl Transaction<'_> {
     pub(super) fn check_suspension(&self, movement: &Movement, rules: Rules) -> OperationResult {
-        // Like a hold, prefunding was put aside for its payee, and most of all for a failed bank.
-        let is_prefunded = movement.reason == MoveReason::Settlement
-            && matches!(movement.posting.from, Account::Reserved(_));
-        let payer = movement.payer_under(rules.suspension).filter(|_| !is_prefunded);
+        let payer = movement.payer_under(rules.suspension);
         let payer = payer.map(|payer| self.owner_of_actor(payer.wallet));
         let delegate = movement.delegate.filter(|_| rules.delegate.applies()).map(|it| it.user);
         if payer.into_iter().chain(delegate).any(|user| self.is_suspended(user)) {

@@ -140,6 +140,8 @@ reasons! {
     Settlement:        No   Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Prefunding of a bank's debt to another
     Prefunding:        Na   Sign Yes  Na   Yes  Na   Na   Na   Na   Na   Na   Yes  Na;
+    /// Settlement from prefunding
+    PrefundingDraw:    No   Held Held Yes  Yes  Yes  Na   Yes  Na   Yes  Yes  Held Yes;
     /// Reversal, its reinstatement, or settlement of its claim
     Reversal:          Back No   No   Open No   No   Na   No   No   No   No   No   No;
     /// Seizure
