@@ -145,6 +145,18 @@ fn a_node_that_others_can_reach_has_tls_and_credentials() {
 }
 
 #[test]
+fn a_key_for_a_cluster_has_no_rights_on_another_ledger_in_its_directory() {
+    let shell = Shell::new();
+    shell.run("cluster init . --no-passphrase --executor a --executor b --executor c");
+    shell.run("init other --no-passphrase");
+    shell.run("api-key create own --data other --scope submit --out own.key");
+    shell.run("api-key create shop --data . --scope submit,read-all --out shop.key");
+    let has_shop =
+        |data| shell.run(&format!("api-key list --data {data}")).to_string().contains("shop");
+    assert_eq!(["a", "c", "other"].map(has_shop), [true, true, false]);
+}
+
+#[test]
 fn a_cluster_and_its_gateway_pass_on_each_clients_rights_over_tls() {
     let shell = Shell::new();
     let created =

@@ -2,6 +2,7 @@
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
+use crate::files::{SETTINGS_BYTES_MAX, chain_file, read_genesis, read_text};
 use crate::output::text::{Align, Table, utc};
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::files::{BANK_LINK_FILE, CORE_BANK_FILE, WALLETS_MANAGER_FILE};
@@ -83,7 +84,17 @@ pub fn is_service(dir: &Path) -> bool {
     settings.iter().any(|file| dir.join(file).exists())
 }
 
-/// Returns `dir` and the directories in it that belong to a member or a gateway.
+/// Returns the chain id of the node or cluster in `dir`, if it has one.
+fn chain_of(dir: &Path) -> CliResult<Option<String>> {
+    let (genesis, chain) = (dir.join("genesis.json"), chain_file(dir));
+    if genesis.exists() {
+        return Ok(Some(read_genesis(&genesis)?.chain_id().to_string()));
+    }
+    let text = chain.exists().then(|| read_text(&chain, SETTINGS_BYTES_MAX)).transpose()?;
+    Ok(text.map(|it| it.trim().to_owned()))
+}
+
+/// Returns `dir` and the directories in it that belong to a member or a gateway of its ledger.
 pub fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let has_auth = |dir: &Path| AuthDir::of(dir).path().is_dir();
     if !has_auth(dir) && !dir.join("genesis.json").exists() {
@@ -93,10 +104,19 @@ pub fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     }
     let entries = std::fs::read_dir(dir).map_err(|error| CliError::file(dir, error))?;
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
-    // A credential for the ledger must not gain rights at a service in its directory.
-    let inside = inside.filter(|path| has_auth(path) && !is_service(path));
-    let inside: BTreeSet<PathBuf> = inside.collect();
-    Ok([dir.to_owned()].into_iter().chain(inside).collect())
+    // A credential for the ledger must not gain rights at a service or another ledger.
+    let inside: BTreeSet<PathBuf> = inside.filter(|it| has_auth(it) && !is_service(it)).collect();
+    let mut dirs = vec![dir.to_owned()];
+    for inner in inside {
+        // A gateway has no genesis, and one that cannot be read is from another build.
+        let is_own = match chain_of(&inner) {
+            Ok(None) => true,
+            Ok(Some(chain)) => chain_of(dir)?.is_none_or(|own| own == chain),
+            Err(_) => false,
+        };
+        dirs.extend(is_own.then_some(inner));
+    }
+    Ok(dirs)
 }
 
 /// Returns what an entry says besides its time, event and client.
