@@ -30,11 +30,11 @@ impl ZoneNetwork {
     pub fn add_second_bank(&self, business: &Zone) -> CliResult {
         let (financial, pair) = (&self.financial, self.pair(business));
         let access = Access::Single(development_key(&self.home, SECOND_ISSUER)?.public());
-        let (owner, mut book) =
-            (UserId::derive(pair.financial, &access, 0), self.home.book(pair.financial)?);
-        book.users.insert(SECOND_ISSUER.to_owned(), owner);
-        book.wallets.insert(SECOND_ISSUER.to_owned(), WalletId::derive(pair.financial, owner, 0));
-        self.home.save_book(&book)?;
+        let owner = UserId::derive(pair.financial, &access, 0);
+        let wallet = Some(WalletId::derive(pair.financial, owner, 0));
+        let book = self
+            .home
+            .update_book(pair.financial, |it| it.add_account(SECOND_ISSUER, owner, wallet))?;
         let open = vec![
             Operation::CreateUser { access, number: 0 },
             Operation::CreateWallet { owner, number: 0 },

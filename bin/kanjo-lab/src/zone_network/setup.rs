@@ -101,9 +101,7 @@ pub(super) fn create_ledger(plan: &ZonePlan, name: &str, endpoints: Vec<Endpoint
 /// Saves the names of all users and wallets, including those that bindings will open.
 pub(super) fn save_names(network: &ZoneNetwork, plan: &ZonePlan) -> CliResult {
     for zone in network.zones() {
-        let mut book = plan.home.book(zone.genesis.chain_id())?;
-        book.add_genesis(&zone.genesis);
-        plan.home.save_book(&book)?;
+        plan.home.update_book(zone.genesis.chain_id(), |book| book.add_genesis(&zone.genesis))?;
     }
     let book = plan.home.book(network.financial.genesis.chain_id())?;
     for zone in &network.business {

@@ -238,10 +238,10 @@ fn register(
     let sign = SignArgs { draft: args.draft.clone(), ..SignArgs::default() };
     let operator = pick_signer(ctx, session, &operators(session)?, None, &sign)?;
     // The names come first, because a repeat does not get here once the user exists.
-    session.book.users.insert(name.clone(), user);
-    session.book.wallets.insert(name.clone(), treasury);
-    session.book.treasury.get_or_insert(treasury);
-    ctx.home.save_book(&session.book)?;
+    session.book = ctx.home.update_book(session.status.chain, |book| {
+        book.add_account(name, user, Some(treasury));
+        book.treasury.get_or_insert(treasury);
+    })?;
     send_cosigned(ctx, session, &[operator], operations, &sign)
 }
 

@@ -86,9 +86,29 @@ impl Home {
         Ok(book)
     }
 
-    /// Saves an address book.
-    pub fn save_book(&self, book: &AddressBook) -> CliResult {
-        save_atomically(&self.book_path(book.chain), book)
+    /// Changes a ledger's address book, and returns it.
+    pub fn update_book(
+        &self,
+        chain: ChainId,
+        change: impl FnOnce(&mut AddressBook),
+    ) -> CliResult<AddressBook> {
+        let _lock = self.lock()?;
+        let mut book = self.book(chain)?;
+        change(&mut book);
+        save_atomically(&self.book_path(chain), &book).map(|()| book)
+    }
+
+    /// Waits until no other command is between reading and writing a file of names. The lock lasts
+    /// until the result is dropped.
+    fn lock(&self) -> CliResult<fs::File> {
+        let ledgers = self.directory.join("ledgers");
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&ledgers)
+            .and_then(|()| fs::File::open(&ledgers))
+            .and_then(|directory| directory.lock().map(|()| directory))
+            .map_err(|error| CliError::file(&ledgers, error))
     }
 
     /// Named by the whole chain id, because a forged genesis could match a prefix.
@@ -122,16 +142,15 @@ impl Home {
         name: &str,
         owner: UserId,
     ) -> CliResult {
-        let mut financial = self.book(zones.financial)?;
-        financial.wallets.entry(format!("{name}.{zone}")).or_insert(zones.zone_wallet(owner));
-        self.save_book(&financial)?;
-        let mut business = self.book(zones.business)?;
-        business.add_mirror(zones, name, owner);
-        self.save_book(&business)
+        self.update_book(zones.financial, |book| {
+            book.wallets.entry(format!("{name}.{zone}")).or_insert(zones.zone_wallet(owner));
+        })?;
+        self.update_book(zones.business, |book| book.add_mirror(zones, name, owner)).map(drop)
     }
 
     /// Adds or replaces a named connection.
     pub fn save_connection(&self, name: &str, connection: Connection) -> CliResult {
+        let _lock = self.lock()?;
         let mut connections = self.connections()?;
         connections.insert(name.to_owned(), connection);
         save_atomically(&self.directory.join(CONNECTIONS_FILE), &connections)
@@ -183,6 +202,17 @@ impl AddressBook {
     pub fn new(chain: ChainId) -> Self {
         let (users, wallets) = (BTreeMap::new(), BTreeMap::new());
         Self { version: BOOK_VERSION, chain, users, wallets, treasury: None }
+    }
+
+    /// Gives a user and its wallet the same name.
+    pub fn add_account(&mut self, name: &str, user: UserId, wallet: Option<WalletId>) {
+        self.users.insert(name.to_owned(), user);
+        wallet.into_iter().for_each(|wallet| self.add_wallet(name, wallet));
+    }
+
+    /// Gives a wallet a name.
+    pub fn add_wallet(&mut self, name: &str, wallet: WalletId) {
+        self.wallets.insert(name.to_owned(), wallet);
     }
 
     /// Names the users of a genesis, and their first wallets.
@@ -304,13 +334,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn concurrent_commands_lose_no_name() {
+        let directory = tempfile::tempdir().expect("temp dir");
+        let (home, chain) = (&Home::new(directory.path().join("home")), ChainId::default());
+        std::thread::scope(|scope| {
+            for number in 0..16 {
+                let add = move |it: &mut AddressBook| {
+                    it.add_wallet(&format!("w{number}"), WalletId([number; 16]));
+                };
+                scope.spawn(move || home.update_book(chain, add).expect("saved"));
+            }
+        });
+        assert_eq!(home.book(chain).expect("read").wallets.len(), 16);
+    }
+
+    #[test]
     fn each_ledger_has_its_own_address_book() {
         let directory = tempfile::tempdir().expect("temp dir");
         let home = Home::new(directory.path().join("home"));
         let (a, b) = (ChainId::default(), ChainId(kanjo_types::Hash([1; 32])));
-        let mut book = home.book(a).expect("empty");
-        book.wallets.insert("alice".to_owned(), WalletId([7; 16]));
-        home.save_book(&book).expect("saved");
+        let book = home.update_book(a, |it| it.add_wallet("alice", WalletId([7; 16])));
+        let book = book.expect("saved");
         assert_eq!(home.book(a).expect("read"), book);
         assert_eq!(home.book(a).expect("read").wallet("alice").expect("known"), WalletId([7; 16]));
         assert!(home.book(b).expect("empty").wallets.is_empty());

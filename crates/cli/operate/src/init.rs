@@ -345,9 +345,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
 
 /// Saves the ids of the genesis users and their first wallets in the address book.
 pub fn save_genesis_names(ctx: &Context, genesis: &Genesis) -> CliResult {
-    let mut book = ctx.home.book(genesis.chain_id())?;
-    book.add_genesis(genesis);
-    ctx.home.save_book(&book)
+    ctx.home.update_book(genesis.chain_id(), |book| book.add_genesis(genesis)).map(drop)
 }
 
 /// Resolves the `--operator` keys to named operators. Without any, uses the home directory's

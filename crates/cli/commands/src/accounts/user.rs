@@ -227,10 +227,9 @@ pub fn user(ctx: &Context, command: UserCommand) -> CliResult {
         UserCommand::Resume(args) => quota::set_suspended(ctx, &args, false),
         UserCommand::Name { name, id } => {
             check_name(&name)?;
-            let mut session = ctx.session()?;
+            let session = ctx.session()?;
             session.client.user(id)?;
-            session.book.users.insert(name.clone(), id);
-            ctx.home.save_book(&session.book)?;
+            ctx.home.update_book(session.status.chain, |book| book.add_account(&name, id, None))?;
             ctx.output(&json!({ "name": name, "id": id }), || say!("{name} now refers to {id}."))
         }
     }
@@ -268,15 +267,12 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let sent = AttributeStore::new(ctx.home.directory(), session.status.chain)
         .commit(&openings, || send(ctx, &session, authored, &sign))
         .map_err(|fail| explain_closed_registration(fail, args))?;
-    session.book.users.insert(name.clone(), id);
-    if args.with_wallet {
-        session.book.wallets.insert(name.clone(), wallet);
-    }
-    ctx.home.save_book(&session.book)?;
+    let wallet = args.with_wallet.then_some(wallet);
+    session.book =
+        ctx.home.update_book(session.status.chain, |it| it.add_account(&name, id, wallet))?;
     for (user, opening) in &openings {
         payee_name::publish(&session.client, *user, opening)?;
     }
-    let wallet = args.with_wallet.then_some(wallet);
     let json = json!({
         "user": id, "name": name, "wallet": wallet, "payee_name": args.payee_name, "sent": sent,
     });

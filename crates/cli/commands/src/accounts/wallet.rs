@@ -168,10 +168,9 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
         WalletCommand::Close { wallet, sign } => close(ctx, &wallet, &sign),
         WalletCommand::Name { name, id } => {
             check_name(&name)?;
-            let mut session = ctx.session()?;
+            let session = ctx.session()?;
             find(&session, id)?;
-            session.book.wallets.insert(name.clone(), id);
-            ctx.home.save_book(&session.book)?;
+            ctx.home.update_book(session.status.chain, |book| book.add_wallet(&name, id))?;
             ctx.output(&json!({ "name": name, "id": id }), || say!("{name} now refers to {id}."))
         }
     }
@@ -191,7 +190,7 @@ pub fn find(session: &Session, id: WalletId) -> CliResult<WalletView> {
 }
 
 fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
-    let mut session = ctx.session()?;
+    let session = ctx.session()?;
     let owner = session.book.user(&args.user)?;
     let name = args.name.clone().or_else(|| session.book.user_name(owner).map(str::to_owned));
     let name =
@@ -211,8 +210,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     let mut operations = vec![Operation::CreateWallet { owner, number }];
     operations.extend(args.label.operation(LabelTarget::Wallet(id))?);
     let sent = send(ctx, &session, AuthoredOperations { author, access, operations }, &args.sign)?;
-    session.book.wallets.insert(name.clone(), id);
-    ctx.home.save_book(&session.book)?;
+    ctx.home.update_book(session.status.chain, |book| book.add_wallet(&name, id))?;
     ctx.output(
         &json!({ "wallet": id, "name": name, "number": number.to_string(), "sent": sent }),
         || {

@@ -37,7 +37,7 @@ impl Economy {
         ];
         let members =
             groups.iter().flat_map(|(category, all)| all.iter().map(|it| (*category, it)));
-        let mut book = ctx.home.book(self.chain)?;
+        let mut accounts = Vec::new();
         let mut operations = labels(&self.operator, "issuer").to_vec();
         let mut names = vec![(self.operator.user, payee_name::opening(self.operator.title)?)];
         for (category, member) in members {
@@ -46,14 +46,15 @@ impl Economy {
             operations.push(Operation::CreateUser { access, number: 0 });
             operations.push(Operation::CreateWallet { owner: member.user, number: 0 });
             operations.extend(labels(member, category));
-            book.users.insert(member.name.to_owned(), member.user);
-            book.wallets.insert(member.name.to_owned(), member.wallet);
+            accounts.push(member);
         }
         operations.extend(self.token_definitions());
         operations.extend(names.iter().map(|(user, name)| name.operation(*user)));
         AttributeStore::new(ctx.home.directory(), self.chain)
             .commit(&names, || self.run(&self.operator, operations))?;
-        ctx.home.save_book(&book)?;
+        ctx.home.update_book(self.chain, |book| {
+            accounts.iter().for_each(|it| book.add_account(it.name, it.user, Some(it.wallet)));
+        })?;
         for (user, name) in &names {
             payee_name::publish(&self.client, *user, name)?;
         }
