@@ -7,9 +7,22 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+/// The segments of the Raft log that the scrubber reads within a minute, or at once after a start.
+/// In a longer log it would reach a later segment, or a certificate, only after many minutes.
+const SEGMENTS_IN_REACH: usize = 16;
+
+/// A bit that was flipped.
+pub(crate) struct Flip {
+    pub path: PathBuf,
+    /// The damaged file, which stays open after it is replaced.
+    pub file: File,
+    /// Whether the log is so long that the scrubber finds the damage soon only after a restart.
+    pub needs_restart: bool,
+}
+
 /// Flips one bit in a written sector of the Raft log or the certificates in `dir`, as the process
-/// `pid` sees that directory. Returns the path, and the file that was damaged.
-pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(PathBuf, File)> {
+/// `pid` sees that directory.
+pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<Flip> {
     // The directory may exist only in the member's mount namespace.
     let dir = PathBuf::from(format!("/proc/{pid}/root{}", std::path::absolute(dir)?.display()));
     let mut entries = RealDisk.list(&dir.join("log"))?;
@@ -23,7 +36,9 @@ pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(Pat
         entries.remove(0);
         certificates.retain(|it| Some(it) >= entries.first());
     }
-    let is_entry = rng.below(2) == 0 || certificates.is_empty();
+    let needs_restart = entries.len() > SEGMENTS_IN_REACH;
+    entries.truncate(SEGMENTS_IN_REACH);
+    let is_entry = rng.below(2) == 0 || certificates.is_empty() || needs_restart;
     let (log, names) = if is_entry { ("log", entries) } else { ("certificates", certificates) };
     let name = names.get(rng.below(names.len().max(1) as u64) as usize);
     let path = dir.join(log).join(name.ok_or(io::ErrorKind::NotFound)?);
@@ -34,5 +49,5 @@ pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<(Pat
     let offset = SECTOR_BYTES as u64 + rng.below((written * SECTOR_BYTES).max(1) as u64);
     let byte = bytes.get(offset as usize).ok_or(io::ErrorKind::UnexpectedEof)?;
     file.write_all_at(&[byte ^ (1 << rng.below(8))], offset)?;
-    Ok((path, file))
+    Ok(Flip { path, file, needs_restart })
 }

@@ -4,12 +4,13 @@ use crate::HarnessError;
 use crate::proxy::{Link, Network};
 use crate::small_disk::SmallDisk;
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_auth::AuthDir;
 use kanjo_cli_devnet::launch::{self, Binaries, Component, Member};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::process::Process;
+use kanjo_cli_operate::cluster::enroll::operator_key;
 use kanjo_cli_operate::cluster::init::ClusterPlan;
-use kanjo_cli_operate::init::GenesisPlan;
-use kanjo_client::{Client, Limits};
+use kanjo_client::{ApiKey, Client, ClientAuth, Limits};
 use kanjo_types::Genesis;
 use kanjo_types::membership::MemberStatus;
 use rustix::process::{Pid, Signal, kill_process};
@@ -77,7 +78,9 @@ pub struct Cluster {
     pub genesis: Genesis,
     /// The ids of the nodes, for other threads.
     pub process_ids: ProcessIds,
-    home: PathBuf,
+    /// The operator's credential and the authority. It is empty for a cluster without TLS.
+    pub auth: ClientAuth,
+    dir: PathBuf,
     /// Unexpected exits and other supervision failures.
     pub(crate) violations: Vec<String>,
     /// Number of sentinel exits caused by a full disk.
@@ -92,11 +95,8 @@ impl Cluster {
     pub fn create(
         binaries: &Binaries,
         dir: &Path,
-        executors: usize,
-        witnesses: usize,
-        ledger: GenesisPlan,
+        mut plan: ClusterPlan,
     ) -> Result<Self, HarnessError> {
-        let mut plan = ClusterPlan::local(ledger, executors, witnesses, &binaries.kanjo)?;
         // Under the default floor no member ever leaves or is ejected, and faults must reach both.
         plan.floor = Some(kanjo_types::quorum::Quorum::ONE);
         let (launch::Cluster { members }, genesis) = launch::Cluster::create(&plan, dir, binaries)?;
@@ -120,13 +120,16 @@ impl Cluster {
             let sentinel = Desired::default();
             nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
-        let home = dir.join("home");
+        let ca = Some(AuthDir::of(dir).ca()).filter(|ca| ca.exists());
+        let api_key = ca.as_ref().map(|_| ApiKey::read(&operator_key(dir))).transpose();
+        let api_key = api_key.map_err(|error| HarnessError::new("the operator's key", error))?;
         Ok(Self {
             nodes,
             network,
             genesis,
             process_ids: ProcessIds::default(),
-            home,
+            auth: ClientAuth { api_key, ca, ..ClientAuth::default() },
+            dir: dir.to_owned(),
             violations: Vec::new(),
             full_disk_exits: 0,
         })
@@ -279,7 +282,7 @@ impl Cluster {
             attempts: 1,
             ..Limits::default()
         };
-        Client::with_limits(node.member.api(), limits).ok()?.cluster().ok()
+        Client::with_auth(node.member.api(), limits, &self.auth).ok()?.cluster().ok()
     }
 
     /// Returns the number of in-memory rollbacks logged by all nodes.
@@ -352,9 +355,12 @@ impl Cluster {
         let mut command = node.member.command(&node.member.binaries.kanjo);
         command
             .args(["--json", "--home"])
-            .arg(&self.home)
+            .arg(self.dir.join("home"))
             .args(["--node", node.member.api()])
             .args(args);
+        if let Some(ca) = &self.auth.ca {
+            command.env("KANJO_TLS_CA", ca).env("KANJO_API_KEY_FILE", operator_key(&self.dir));
+        }
         let output = command.stdin(Stdio::null()).output();
         let output = output.map_err(|error| HarnessError::new(what(), error))?;
         let text = String::from_utf8_lossy(&output.stdout);

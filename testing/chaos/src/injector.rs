@@ -1,10 +1,11 @@
 //! Fault injection: applies one fault at a time to a cluster, and supervises it meanwhile.
 
 use crate::HarnessError;
+use crate::bit_flip::Flip;
 use crate::cluster::{Cluster, client};
 use crate::faults::Fault;
 use crate::violations::Violations;
-use kanjo_cli_devnet::launch::Component;
+use kanjo_cli_devnet::launch::{Binaries, Component};
 use kanjo_store::faults::SeededRng;
 use kanjo_types::invariant::narrow;
 use kanjo_types::membership::MemberStatus;
@@ -54,7 +55,11 @@ impl Injector {
         hold_max: Duration,
     ) -> Result<Self, HarnessError> {
         cluster.start_all();
-        cluster.found()?;
+        if let Err(error) = cluster.found() {
+            // A node that refused to start has said why.
+            cluster.supervise();
+            return Err(HarnessError::new(error.to_string(), cluster.violations.join("\n")));
+        }
         let mut injector = Self {
             cluster,
             rng: SeededRng::new(seed),
@@ -171,6 +176,21 @@ impl Injector {
         }
     }
 
+    /// Restarts one node after the other with `binaries`, the leader last. Each must vote again
+    /// before the next one stops.
+    pub fn upgrade(&mut self, binaries: &Binaries) {
+        let leader = self.cluster.leader();
+        let mut order = Vec::from_iter(0..self.cluster.nodes.len());
+        order.sort_by_key(|index| Some(*index) == leader);
+        for index in order {
+            if let Some(node) = self.cluster.nodes.get_mut(index) {
+                node.member.binaries = binaries.clone();
+            }
+            self.leave(index, Duration::ZERO);
+            self.await_health("a restart with the new binary");
+        }
+    }
+
     /// Damages a file, kills the node for `downtime` if that is given, and waits for the repair.
     fn flip_bit(&mut self, victim: usize, downtime: Option<Duration>) {
         let Some(member) = self.cluster.nodes.get(victim).map(|node| &node.member) else { return };
@@ -179,15 +199,16 @@ impl Injector {
         let timeout = REPAIRED_WITHIN + SCRUB_TIME_PER_FILE * files.try_into().unwrap_or(0);
         let mut flip = || crate::bit_flip::flip(pid, &member.dir, &mut self.rng);
         // The member may prune the segment that was chosen.
-        let (path, damaged) = match flip().or_else(|_| flip()) {
+        let Flip { path, file, needs_restart } = match flip().or_else(|_| flip()) {
             Ok(flipped) => flipped,
             Err(error) => {
                 return self.violations.add("disk", format!("cannot flip a bit: {error}"));
             }
         };
+        let downtime = downtime.or(needs_restart.then_some(Duration::ZERO));
         downtime.into_iter().for_each(|downtime| self.kill(victim, &[Component::Node], downtime));
         // A repair replaces the file, which unlinks this one. Pruning unlinks it too.
-        let is_unlinked = || damaged.metadata().is_ok_and(|it| it.nlink() == 0);
+        let is_unlinked = || file.metadata().is_ok_and(|it| it.nlink() == 0);
         if !self.wait_until(timeout, |_| is_unlinked()) {
             self.violations.add("NOT REPAIRED", path.display().to_string());
         } else if path.exists() {

@@ -10,6 +10,7 @@ use crate::{HarnessError, Report};
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_devnet::load::Pace;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_client::Client;
 use kanjo_store::faults::SeededRng;
 use std::ops::Range;
@@ -129,13 +130,10 @@ struct Run<'a> {
 
 impl<'a> Run<'a> {
     fn start(options: &'a Options, dir: &Path) -> Result<Self, HarnessError> {
-        let mut cluster = Cluster::create(
-            &options.binaries,
-            dir,
-            options.executors,
-            options.witnesses,
-            Workload::genesis_plan("Kanjo chaos run")?,
-        )?;
+        let Options { binaries, executors, witnesses, .. } = options;
+        let ledger = Workload::genesis_plan("Kanjo chaos run")?;
+        let plan = ClusterPlan::local(ledger, *executors, *witnesses, &binaries.kanjo)?;
+        let mut cluster = Cluster::create(binaries, dir, plan)?;
         let mut report = Report { seed: options.seed, ..Report::default() };
         let is_disk =
             |fault: &Fault| matches!(fault, Fault::DiskFullFollower | Fault::DiskFullLeader);

@@ -14,7 +14,7 @@ use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::text::note;
 use kanjo_cli_kit::process::{Process, gateway_command};
 use kanjo_cli_operate::cluster::enroll::enroll;
-use kanjo_cli_operate::cluster::init::ClusterPlan;
+use kanjo_cli_operate::cluster::init::{ClusterPlan, NodePlan};
 use kanjo_cli_operate::init::GenesisPlan;
 use kanjo_client::{ApiKey, Client, ClientAuth, Limits};
 use kanjo_types::Genesis;
@@ -83,9 +83,7 @@ impl Deployment {
             (genesis, vec![("node".to_owned(), node::start_binary(&kanjo, &root, &[])?, None)])
         } else {
             let mut plan = ClusterPlan::local(ledger, topology.nodes, 0, &kanjo)?;
-            for node in &mut plan.nodes {
-                node.endpoints.api = format!("https://{}", node.endpoints.listen);
-            }
+            plan.nodes.iter_mut().for_each(NodePlan::use_tls);
             let binaries = Binaries { kanjo: kanjo.clone(), sentinel: find(Binary::Sentinel)? };
             let (mut cluster, genesis) = Cluster::create(&plan, &root, &binaries)?;
             let dirs = cluster.members.iter().map(|member| member.dir.clone());

@@ -1,8 +1,8 @@
 //! The final checks. Each runs even if an earlier one has failed.
 
 use super::deployment::{
-    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR_TOKEN, OUTCOME_TIMEOUT, RETAIL, World, YEN, kanjo,
-    path,
+    BANKS, BOUND_CUSTOMERS, Deployment, MIRROR, MIRROR_TOKEN, OUTCOME_TIMEOUT, RETAIL, World, YEN,
+    kanjo, path,
 };
 use super::faults::{Class, report_exits};
 use super::issuer::{DOLLAR, dollars, fee, field, sale_number};
@@ -203,7 +203,7 @@ fn webhook(world: &World) -> CliResult<String> {
 }
 
 fn nodes(world: &World) -> CliResult<String> {
-    let check = |_, api: &String| eventually(|| balances(world, &Client::new(api)?));
+    let check = |_, api: &String| eventually(|| balances(world, &world.client(api)?));
     world.apis.iter().try_fold(String::new(), check)
 }
 
@@ -304,9 +304,9 @@ fn zone(deployment: &Deployment, world: &World) -> Result<String, Setback> {
 }
 
 fn mirror_check(deployment: &Deployment, world: &World) -> CliResult<String> {
-    let key = deployment.admin_key();
+    let key = deployment.key_file(MIRROR);
     let genesis = path(&world.dir, "node-1/genesis.json");
-    let common = ["--database", &world.mirror_url, "--api-key-file", &key.display().to_string()];
+    let common = ["--database", &world.mirror_url, "--api-key-file", &key];
     let mirror = |args: &[&str]| kanjo(&deployment.injector.cluster, &[args, &common].concat());
     let status = mirror(&["mirror", "status", "--wait", "2m"])?;
     require_equal("the start of its history", field::<u64>(&status, "/history_from")?, 0)?;
@@ -428,7 +428,7 @@ fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliRe
     }
     let clients = site.members.iter().map(|it| it.client()).collect::<CliResult<Vec<_>>>()?;
     eventually(|| Ok(wait_ready(&clients)?))?;
-    let client = Client::new(&world.apis.join(","))?;
+    let client = world.client(&world.apis.join(","))?;
     eventually(|| balances(world, &client))?;
     let payments = world.financial.history.payments();
     // The members are still building their indexes.

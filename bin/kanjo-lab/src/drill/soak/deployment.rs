@@ -4,32 +4,36 @@
 //! DIR/node-N/   the members of the financial zone      DIR/backup/, DIR/keys/   their backup
 //! DIR/retail/   the business zone's node               DIR/BANK/                a terminal
 //! DIR/home/     the operator's and the relayer's keys  DIR/logs/                the services' logs
-//! DIR/manager/  the Wallets Manager
+//! DIR/manager/  the Wallets Manager                    DIR/release/             the next binaries
+//! DIR/auth/     the certificate authority              DIR/NAME.key             a service's API key
 //! ```
 
 use super::calendar::Calendar;
 use super::issuer::{self, Issuer};
 use super::model::Model;
-use super::{SoakArgs, failure, lock, workloads};
-use kanjo_auth::{ApiKey, AuthDir};
+use super::{SoakArgs, failure, lock, upgrade, workloads};
+use kanjo_auth::AuthDir;
 use kanjo_chaos::workload::{Account, Retries, Setback, Submitter, opening, wallet_of};
 use kanjo_chaos::{Cluster, Injector, Link};
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::home::{Home, OPERATOR};
+use kanjo_cli_operate::cluster::init::{ClusterPlan, NodePlan};
 use kanjo_cli_operate::init::{GenesisPlan, development_key, vsm_and_jpy, wallet_with_vsm};
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair, register};
-use kanjo_client::{Client, Limits};
+use kanjo_client::{Client, ClientAuth, Limits};
 use kanjo_lab::zone_network::Service;
 use kanjo_terminal::config::{self, Arrangement, LedgerConfig};
 use kanjo_terminal::control::{Request, Response};
 use kanjo_testing::free_port;
 use kanjo_testing::postgres::{self, Postgres};
 use kanjo_types::netting::NettingTimeouts;
+use kanjo_types::quota::Resource;
 use kanjo_types::zone::client::ClientTrust;
 use kanjo_types::{
-    Access, Address, Amount, Genesis, Hash, Membership, Operation, PublicKey, TokenId, WalletId,
+    Access, Address, Amount, Genesis, Hash, Membership, Operation, PublicKey, Refusal, TokenId,
+    UserId, WalletId,
 };
 use serde_json::Value;
 use std::num::NonZeroU32;
@@ -43,6 +47,8 @@ pub const YEN: TokenId = TokenId(2);
 pub const MIRROR_TOKEN: TokenId = TokenId(1);
 /// The name of the business zone.
 pub const RETAIL: &str = "retail";
+/// The name of the mirror's service and credential.
+pub const MIRROR: &str = "mirror";
 /// The banks of the confidential netting.
 pub const BANKS: [&str; 3] = ["asa", "botan", "cha"];
 /// The number of customers, and how many of the first are bound to the business zone.
@@ -50,6 +56,8 @@ pub const CUSTOMERS: usize = 200;
 pub const BOUND_CUSTOMERS: usize = 20;
 /// The initial yen of each wallet, which no run exhausts.
 pub const FUNDS: u64 = 1_000_000_000;
+/// The log budget of [`World::spammer`]. Each failure costs a little over 1,024 bytes.
+pub const SPAMMER_LOG_BYTES: u64 = 16 * 1_024;
 /// The time after which an operation without an outcome fails the soak.
 pub const OUTCOME_TIMEOUT: Duration = Duration::from_secs(180);
 /// Each direction between two members: 10 ms, and 20 Mbit/s.
@@ -63,6 +71,7 @@ pub const RETENTION: &str = "40d";
 /// The zones' trusting period, which must outlast a jump of the calendar.
 const TRUSTING_PERIOD_MS: u64 = 90 * 86_400_000;
 const BACKOFF: Duration = Duration::from_millis(200);
+const MEMBERS: [&str; 3] = ["node-1", "node-2", "node-3"];
 const RELAYER: &str = "relayer";
 /// The longest time for which a fault is held.
 const HOLD_MAX: Duration = Duration::from_secs(8);
@@ -74,6 +83,8 @@ pub struct World {
     /// The API address and the SQL port of each member.
     pub apis: Vec<String>,
     pub sql_ports: Vec<u16>,
+    /// The operator's credential for the members, and their authority.
+    pub auth: ClientAuth,
     pub mirror_url: String,
     pub retail_api: String,
     pub financial: Submitter,
@@ -94,8 +105,18 @@ impl World {
         ZonePair { financial: self.financial.chain, business: self.retail.chain }
     }
 
+    /// Returns a new client of the members at `apis`, which are separated by commas.
+    pub fn client(&self, apis: &str) -> CliResult<Client> {
+        Ok(Client::with_auth(apis, Limits::default(), &self.auth)?)
+    }
+
     pub fn customer(&self, number: usize) -> CliResult<&Account> {
         self.customers.get(number).ok_or_else(|| failure(format!("no customer {number}")))
+    }
+
+    /// Returns the user who uses up its log budget in every month.
+    pub fn spammer(&self) -> CliResult<Account> {
+        Account::derive(self.financial.chain, CUSTOMERS)
     }
 
     /// Registers and funds the user with `key`, and returns its wallet.
@@ -124,22 +145,24 @@ fn plan(name: &str, home: &Home) -> CliResult<GenesisPlan> {
     };
     let mut plan = GenesisPlan::new(name, vec![user(OPERATOR)?])?;
     plan.users.push(user(RELAYER)?);
-    plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
     Ok(plan)
 }
 
 /// Returns the operator of the ledger with `genesis`.
 fn operator(home: &Home, genesis: &Genesis) -> CliResult<Account> {
-    let mut book = home.book(genesis.chain_id())?;
-    book.add_genesis(genesis);
-    home.save_book(&book)?;
-    let user = book.user(OPERATOR)?;
+    let user =
+        home.update_book(genesis.chain_id(), |it| it.add_genesis(genesis))?.user(OPERATOR)?;
     let key = home.keys().load(OPERATOR)?.unlock(None)?;
     Ok(Account { user, wallet: WalletId::derive(genesis.chain_id(), user, 0), key })
 }
 
 /// Returns a submitter with a client for each of `apis`, which fails over to the others.
-fn submitter(genesis: &Genesis, apis: &[String], retries: &Arc<Retries>) -> CliResult<Submitter> {
+fn submitter(
+    genesis: &Genesis,
+    apis: &[String],
+    auth: &ClientAuth,
+    retries: &Arc<Retries>,
+) -> CliResult<Submitter> {
     // The library gives up early, so that unknown outcomes occur.
     let connect = Duration::from_secs(1);
     let submit = Duration::from_secs(3);
@@ -147,13 +170,14 @@ fn submitter(genesis: &Genesis, apis: &[String], retries: &Arc<Retries>) -> CliR
     let client = |first| {
         let mut order = apis.to_vec();
         order.rotate_left(first);
-        Client::with_limits(&order.join(","), limits)
+        Client::with_auth(&order.join(","), limits, auth)
     };
     let nodes = (0..apis.len()).map(client).collect::<Result<_, _>>()?;
     let valid_for = Duration::from_millis(genesis.rules.replay_window_ms / 2);
     let mut submitter = Submitter::new(genesis.chain_id(), valid_for, nodes, retries.clone());
-    // A node that lags may not know a new user yet.
-    submitter.is_retried = |refusal| refusal.is_temporary();
+    // A node that lags may not know a new user yet. No workload should reach its log budget.
+    submitter.is_retried =
+        |refusal| refusal.is_temporary() && refusal != Refusal::LogBudgetExceeded;
     Ok(submitter)
 }
 
@@ -170,7 +194,8 @@ pub fn kanjo(cluster: &Cluster, args: &[&str]) -> CliResult<Value> {
     }
 }
 
-/// Creates the financial zone, whose members serve SQL, back up and prune.
+/// Creates the financial zone, whose members require TLS and credentials, serve SQL, back up and
+/// prune.
 fn create_cluster(
     args: &SoakArgs,
     dir: &Path,
@@ -182,16 +207,20 @@ fn create_cluster(
     ledger.contracts = Some(ledger.open_contracts());
     ledger.tokens = vsm_and_jpy(OPERATOR);
     ledger.wallets = vec![wallet_with_vsm(OPERATOR, Amount::ZERO)];
-    let mut cluster = Cluster::create(binaries, dir, sql_ports.len(), 0, ledger)?;
+    let mut plan = ClusterPlan::local(ledger, sql_ports.len(), 0, &binaries.kanjo)?;
+    plan.nodes.iter_mut().for_each(NodePlan::use_tls);
+    let mut cluster = Cluster::create(binaries, dir, plan)?;
     cluster.limit_links(LINK);
     kanjo(&cluster, &["backup", "keygen", &path(dir, "keys")])?;
-    // One key for all members, so that the mirror can fail over between them.
-    let admin = ApiKey::generate()?;
+    let [password, key] = ["sql-password", "home/keys/operator.json"].map(|it| path(dir, it));
+    std::fs::write(&password, workloads::SQL_PASSWORD).map_err(failure)?;
+    for data in MEMBERS.map(|name| path(dir, name)) {
+        let login = ["--data", &data, "--password-file", &password, "--key", &key];
+        kanjo(&cluster, &[&["access", "add", OPERATOR, "--read-all"][..], &login].concat())?;
+    }
     for (member, port) in cluster.members().zip(sql_ports) {
-        admin.write(&AuthDir::of(&member.dir).admin_key())?;
         let options = [
             ("sql", format!("127.0.0.1:{port}")),
-            ("sql-role", format!("{OPERATOR}={}", path(dir, "home/keys/operator.json"))),
             ("backup-to", path(dir, "backup")),
             ("backup-key", path(dir, "keys/backup.key")),
             ("backup-interval", "10s".to_owned()),
@@ -218,11 +247,12 @@ impl Deployment {
         // PostgreSQL may run as another user, who cannot enter `dir`.
         let postgres = Postgres::start_in(&installed, &std::env::temp_dir()).map_err(failure)?;
         std::fs::create_dir_all(dir.join("logs")).map_err(|error| CliError::file(dir, error))?;
+        upgrade::stage_release(dir)?;
         let home = Home::new(dir.join("home"));
-        let sql_ports = [(); 3].map(|()| free_port());
+        let sql_ports = MEMBERS.map(|_| free_port());
         let mut cluster = create_cluster(args, dir, &binaries, &home, &sql_ports)?;
         let apis: Vec<String> = cluster.members().map(|it| it.api().to_owned()).collect();
-        let genesis = cluster.genesis.clone();
+        let (genesis, auth) = (cluster.genesis.clone(), cluster.auth.clone());
         let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
         let retail = plan("Kanjo soak retail zone", &home)?.create(&dir.join(RETAIL))?;
         let retail_address = format!("127.0.0.1:{}", free_port());
@@ -231,8 +261,13 @@ impl Deployment {
         let chain = genesis.chain_id();
         let mut world = World {
             dir: dir.to_owned(),
-            financial: submitter(&genesis, &apis, &retries)?,
-            retail: submitter(&retail, std::slice::from_ref(&retail_api), &retries)?,
+            financial: submitter(&genesis, &apis, &auth, &retries)?,
+            retail: submitter(
+                &retail,
+                std::slice::from_ref(&retail_api),
+                &ClientAuth::default(),
+                &retries,
+            )?,
             apis,
             sql_ports: sql_ports.to_vec(),
             mirror_url: postgres.url(),
@@ -244,12 +279,13 @@ impl Deployment {
                 .collect::<CliResult<_>>()?,
             points: Address::default(),
             roster: Hash::default(),
-            issuer: Issuer::new()?,
+            issuer: Issuer::new(&auth, args.seed)?,
+            auth,
             model: Mutex::new(Model::new()),
         };
         let mut this =
             Self { services: Vec::new(), injector, postgres, binaries, dir: dir.into(), calendar };
-        let mirror = this.client_service("mirror", &["mirror"], &world);
+        let mirror = this.client_service(MIRROR, &["mirror"], "replicate", &world)?;
         this.launch(mirror.option("--database", &world.mirror_url))?;
         let node = this.service(RETAIL, &["node"]).option("--data", dir.join(RETAIL));
         this.launch(node.option("--listen", retail_address).option("--cache-mib", "64"))?;
@@ -260,6 +296,12 @@ impl Deployment {
         fund_netting(&world)?;
         issuer::set_up(&mut this, &mut world, args.customers())?;
         workloads::create_tables(&world)?;
+        let spammer = world.spammer()?;
+        let limit = Some(SPAMMER_LOG_BYTES);
+        let quota = Operation::SetQuota { user: spammer.user, resource: Resource::LogBytes, limit };
+        let mut operations = Vec::new();
+        world.open_account(spammer.key.public(), &mut operations);
+        world.financial.execute(world.operator.draft(operations.into_iter().chain([quota])))?;
         Ok((this, world))
     }
 
@@ -267,17 +309,39 @@ impl Deployment {
         Service::new(name, &self.binaries.kanjo, subcommand, &self.dir.join("logs"))
     }
 
-    /// Returns a service that is a client of all members.
-    pub fn client_service(&self, name: &str, subcommand: &[&str], world: &World) -> Service {
-        self.service(name, subcommand)
+    /// Returns a service that is a client of all members. It gets a credential of its own, with the
+    /// `scopes` and further options that its documentation names.
+    pub fn client_service(
+        &self,
+        name: &str,
+        subcommand: &[&str],
+        scopes: &str,
+        world: &World,
+    ) -> CliResult<Service> {
+        let key = self.key_file(name);
+        let create = format!("api-key create {name} --scope {scopes}");
+        self.run_with(&create, &["--data", &path(&self.dir, "."), "--out", &key])?;
+        Ok(self
+            .service(name, subcommand)
             .option("--home", self.dir.join("home"))
             .option("--node", world.apis.join(","))
-            .option("--api-key-file", self.admin_key())
+            .option("--tls-ca", AuthDir::of(&self.dir).ca())
+            .option("--api-key-file", key))
     }
 
-    /// Returns the file of the key that all members accept.
-    pub fn admin_key(&self) -> PathBuf {
-        AuthDir::of(&self.dir.join("node-1")).admin_key()
+    /// Returns the file of the API key with this name.
+    pub fn key_file(&self, name: &str) -> String {
+        path(&self.dir, &format!("{name}.key"))
+    }
+
+    /// Gives the members and the Wallets Manager certificates that expire during the second month
+    /// from now. A server that kept its old one could then no longer be reached.
+    pub fn renew_certificates(&self) -> CliResult {
+        for server in MEMBERS.into_iter().chain([issuer::MANAGER]) {
+            let [data, ca] = [server, "."].map(|it| path(&self.dir, it));
+            self.run_with("tls init --days 45", &["--data", &data, "--ca", &ca])?;
+        }
+        Ok(())
     }
 
     /// Starts a service, which the faults then include.
@@ -326,7 +390,9 @@ impl Deployment {
             register("financial", zones.financial, financial),
             zones.mirror_token(YEN, "JPY", "Japanese yen deposit", 0, MIRROR_WALLETS_DEFAULT),
         ]))?;
-        let relayer = self.client_service(RELAYER, &["relay"], world).option("--as", RELAYER);
+        let scopes = format!("submit,read-own --zone {RETAIL}");
+        let relayer =
+            self.client_service(RELAYER, &["relay"], &scopes, world)?.option("--as", RELAYER);
         let relayer = relayer.option("--peer", &world.retail_api).option("--peer-as", RELAYER);
         self.launch(relayer.option("--listen", "127.0.0.1:0"))?;
         for it in world.customers.iter().take(BOUND_CUSTOMERS) {
@@ -371,10 +437,12 @@ impl Deployment {
         let members = all.members();
         operations.push(Operation::CreateNetting { token: YEN, context, members, timeouts });
         world.financial.execute(world.operator.draft(operations))?;
-        for name in BANKS {
+        for (name, bank) in BANKS.into_iter().zip(&all.banks) {
             let dir = self.dir.join(name);
             config::write_json(&dir.join("arrangement.json"), &all).map_err(failure)?;
-            let terminal = self.client_service(name, &["terminal", "run"], world);
+            let user = UserId::derive(world.financial.chain, &Access::Single(bank.signing_key), 0);
+            let scopes = format!("submit,read-own --user {user}");
+            let terminal = self.client_service(name, &["terminal", "run"], &scopes, world)?;
             self.launch(terminal.option("--data", dir))?;
         }
         Ok(*all.roster().id())

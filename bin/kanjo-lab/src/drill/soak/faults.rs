@@ -3,7 +3,7 @@
 
 use super::deployment::{Deployment, World, start_service};
 use super::month_end::turn_month;
-use super::{Run, SoakArgs, issuer};
+use super::{Run, SoakArgs, issuer, upgrade};
 use crate::drill::common::ms;
 use kanjo_chaos::{Fault, FaultGroup, FaultSequence};
 use kanjo_cli_kit::error::CliResult;
@@ -23,6 +23,8 @@ pub enum Class {
     Service,
     /// More payments are offered than the deployment can take.
     Peak,
+    /// The members are restarted with another binary, once.
+    Upgrade,
 }
 
 /// How long a peak lasts.
@@ -35,8 +37,8 @@ const ROTATION: [Class; 8] = {
 };
 
 impl Class {
-    pub const ALL: [Self; 5] =
-        [Self::Process, Self::Network, Self::BitFlip, Self::Service, Self::Peak];
+    pub const ALL: [Self; 6] =
+        [Self::Process, Self::Network, Self::BitFlip, Self::Service, Self::Peak, Self::Upgrade];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -45,6 +47,7 @@ impl Class {
             Self::BitFlip => "bit flip",
             Self::Service => "service killed",
             Self::Peak => "peak",
+            Self::Upgrade => "upgrade",
         }
     }
 
@@ -54,7 +57,7 @@ impl Class {
             Self::Process => matches!(group, FaultGroup::Kill | FaultGroup::Sentinel),
             Self::Network => *group == FaultGroup::Partition,
             Self::BitFlip => matches!(fault, Fault::FlipLeader | Fault::FlipAndKill),
-            Self::Service | Self::Peak => false,
+            Self::Service | Self::Peak | Self::Upgrade => false,
         };
         let own = Fault::ALL.into_iter().filter(is_own).map(|(_, fault)| fault);
         FaultSequence::new(own.filter(|fault| fault.fits(3)).collect(), true)
@@ -85,7 +88,8 @@ pub fn inject_all(
     let mut next_service = deployment.injector.rng.below(deployment.services.len() as u64) as usize;
     let (mut injections, quiet_ms) = (Vec::new(), (ms(args.duration) / 150).clamp(4_000, 24_000));
     let mut closes = 0;
-    for class in ROTATION.into_iter().cycle() {
+    let mut rotation = ROTATION.into_iter().cycle();
+    loop {
         if closes < args.closes()
             && started_at.elapsed().as_secs() >= args.month().as_secs() * (closes + 1)
         {
@@ -104,6 +108,9 @@ pub fn inject_all(
         if is_complete || run.is_over() || run.shutdown.is_requested() {
             break;
         }
+        let is_upgraded = injections.iter().any(|it: &Injection| it.class == Class::Upgrade);
+        let upgrade = (closes > args.closes() / 2 && !is_upgraded).then_some(Class::Upgrade);
+        let Some(class) = upgrade.or_else(|| rotation.next()) else { break };
         let sequence = sequences.iter_mut().find(|(of, _)| *of == class);
         let name = match sequence.and_then(|(_, it)| it.next(&mut deployment.injector.rng)) {
             Some(fault) => {
@@ -114,6 +121,13 @@ pub fn inject_all(
                 match issuer::peak(world, PEAK) {
                     Ok(paid) => run.log(&format!("peak of {paid} further payments")),
                     Err(error) => run.fail(format!("a peak: {}", error.message)),
+                }
+                class.name().to_owned()
+            }
+            None if class == Class::Upgrade => {
+                match upgrade::upgrade(deployment) {
+                    Ok(()) => run.log("the members are upgraded"),
+                    Err(error) => run.fail(format!("the upgrade: {}", error.message)),
                 }
                 class.name().to_owned()
             }

@@ -12,6 +12,7 @@ use kanjo_chaos::workload::Setback;
 use kanjo_cli_devnet::load::on_threads;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::OPERATOR;
+use kanjo_client::ClientAuth;
 use kanjo_store::faults::SeededRng;
 use kanjo_testing::free_port;
 use kanjo_types::{TokenId, WalletId};
@@ -47,6 +48,7 @@ pub struct Issuer {
     /// The wallet of each customer, by its number.
     pub customers: Vec<WalletId>,
     pub receiver: Receiver,
+    seed: u64,
     next_sale: AtomicU64,
 }
 
@@ -77,16 +79,11 @@ fn customer_number(number: usize) -> String {
 
 impl Issuer {
     /// Starts the webhook's receiver. [`set_up`] does the rest.
-    pub fn new() -> CliResult<Self> {
-        let config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .proxy(None)
-            .timeout_global(Some(REQUEST_TIMEOUT))
-            .max_idle_connections(PEAK_CLIENTS)
-            .max_idle_connections_per_host(PEAK_CLIENTS);
+    pub fn new(auth: &ClientAuth, seed: u64) -> CliResult<Self> {
         Ok(Self {
-            url: format!("http://127.0.0.1:{}", free_port()),
-            agent: config.build().into(),
+            url: format!("https://127.0.0.1:{}", free_port()),
+            agent: kanjo_client::http_agent(auth.tls()?, REQUEST_TIMEOUT),
+            seed: SeededRng::new(seed).next_u64(),
             api_key: Mutex::default(),
             bank: WalletId::default(),
             customers: Vec::new(),
@@ -105,6 +102,7 @@ impl Issuer {
     ) -> Result<(u16, Value), Setback> {
         let unreachable = |error| Setback::Temporary(CliError::new("manager_down", error));
         let request = self.agent.post(format!("{}/v1/{path}", self.url));
+        let request = request.config().timeout_global(Some(REQUEST_TIMEOUT)).build();
         let request = request.header("Authorization", format!("Bearer {api_key}"));
         let request = request.header("Idempotency-Key", idempotency_key);
         let mut response = request.send_json(body).map_err(unreachable)?;
@@ -203,8 +201,10 @@ pub fn set_up(deployment: &mut Deployment, world: &mut World, customers: usize) 
         lock(&world.model).dollars.issue(wallet, supply);
     }
     deployment.renew_api_key(world, 0)?;
-    let serve = deployment.client_service(MANAGER, &["wallets-manager", "serve"], world);
-    let address = world.issuer.url.trim_start_matches("http://");
+    deployment.renew_certificates()?;
+    let serve = ["wallets-manager", "serve"];
+    let serve = deployment.client_service(MANAGER, &serve, "submit,read-all", world)?;
+    let address = world.issuer.url.trim_start_matches("https://");
     deployment.launch(serve.option("--data", data).option("--listen", address))?;
     world.issuer.customers = on_threads(PEAK_CLIENTS / 4, customers, |number| {
         let name = customer_number(number);
@@ -223,9 +223,9 @@ pub fn set_up(deployment: &mut Deployment, world: &mut World, customers: usize) 
 /// Makes one payment with an order number, which may lack the funds or be sent a second time.
 /// Returns the number of payments made.
 pub fn sell(world: &World) -> CliResult<u64> {
-    let Issuer { customers, bank, next_sale, .. } = &world.issuer;
+    let Issuer { customers, bank, seed, next_sale, .. } = &world.issuer;
     let number = next_sale.fetch_add(1, Ordering::Relaxed);
-    let mut rng = SeededRng::new(number);
+    let mut rng = SeededRng::new(seed.wrapping_add(number));
     let count = customers.len() as u64;
     let payer = rng.below(count);
     let [payer, payee] = [payer, (payer + 1 + rng.below(count - 1)) % count].map(|it| it as usize);

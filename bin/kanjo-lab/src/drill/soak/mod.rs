@@ -25,6 +25,7 @@ mod monitor;
 mod month_end;
 mod receiver;
 mod report;
+mod upgrade;
 mod workloads;
 
 use super::common::{check_interrupt, finish, ms};
@@ -46,9 +47,10 @@ use std::time::{Duration, Instant};
 pub const HELP: &str = "Examples:\n  kanjo drill soak --report soak.md\n  \
     kanjo drill soak --duration 3m --rate 40 --seed 7\n\n\
     Runs dollar payments through a Wallets Manager with a webhook, beside holds, SQL and its\n\
-    mirror, contracts, a business zone and netting, on three nodes with slow links that back up\n\
-    and prune. The clocks jump through up to twelve months, each with interest and a close.\n\
-    Meanwhile it kills processes, partitions the network, flips bits and overloads the ledger.\n\
+    mirror, contracts, a business zone and netting, on three nodes with TLS and slow links that\n\
+    back up and prune. The clocks jump through up to twelve months, each with interest, a close\n\
+    and new certificates. Meanwhile it kills processes, partitions the network, flips bits,\n\
+    overloads the ledger and upgrades the nodes.\n\
     At the end, every node, the mirror, the webhook and the restored backup must agree exactly\n\
     with what the clients were told, and the whole history is audited. It needs PostgreSQL,\n\
     libfaketime, and for an hour tens of GiB of disk space.";

@@ -7,7 +7,7 @@ use crate::bench::metrics::{MetricsSample, anonymous_memory};
 use kanjo_chaos::ProcessIds;
 use kanjo_cli_kit::output::format::bytes;
 use kanjo_cli_kit::output::text::grouped;
-use kanjo_client::{Client, Limits};
+use kanjo_client::{Client, ClientAuth, Limits};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -41,6 +41,7 @@ pub struct Samples {
 pub struct Monitor {
     interval: Duration,
     process_ids: ProcessIds,
+    auth: ClientAuth,
     /// Each member's directory and API address, by name.
     members: BTreeMap<String, (PathBuf, String)>,
 }
@@ -62,11 +63,11 @@ fn memory_of_children(id: u32) -> u64 {
     children.filter_map(|child| anonymous_memory(child.try_into().ok()?).ok()).sum()
 }
 
-fn sample_member(id: u32, dir: &Path, api: &str) -> MemberSample {
+fn sample_member(id: u32, dir: &Path, api: &str, auth: &ClientAuth) -> MemberSample {
     let wait = Duration::from_secs(1);
     let limits = Limits { connect: wait, read: wait, attempts: 1, ..Limits::default() };
     let metrics =
-        Client::with_limits(api, limits).ok().and_then(|it| MetricsSample::fetch(&it).ok());
+        Client::with_auth(api, limits, auth).ok().and_then(|it| MetricsSample::fetch(&it).ok());
     MemberSample {
         memory_bytes: anonymous_memory(id).unwrap_or(0),
         sql_memory_bytes: memory_of_children(id),
@@ -81,18 +82,21 @@ impl Monitor {
     /// Prepares to watch `deployment` for `duration`.
     pub fn new(deployment: &mut Deployment, duration: Duration) -> Self {
         let cluster = &mut deployment.injector.cluster;
-        let process_ids = cluster.process_ids.clone();
+        let (process_ids, auth) = (cluster.process_ids.clone(), cluster.auth.clone());
         let members = cluster.members();
         let members = members.map(|it| (it.name().to_owned(), (it.dir.clone(), it.api().into())));
         let interval = Duration::from_secs((duration / SAMPLES_MAX).as_secs().max(2));
-        Self { interval, process_ids, members: members.collect() }
+        Self { interval, process_ids, auth, members: members.collect() }
     }
 
     /// Returns the present state of each member.
     pub fn sample_members(&self) -> BTreeMap<String, MemberSample> {
         let ids = lock(&self.process_ids).clone();
         let sample = |(name, (dir, api)): (&String, &(PathBuf, String))| {
-            (name.clone(), sample_member(ids.get(name).copied().unwrap_or(u32::MAX), dir, api))
+            (
+                name.clone(),
+                sample_member(ids.get(name).copied().unwrap_or(u32::MAX), dir, api, &self.auth),
+            )
         };
         self.members.iter().map(sample).collect()
     }

@@ -6,7 +6,7 @@
 
 use super::calendar::BUSY_DAY;
 use super::checks::{eventually, require_equal};
-use super::deployment::{Deployment, RETAIL, World, path};
+use super::deployment::{Deployment, RETAIL, SPAMMER_LOG_BYTES, World, YEN, path};
 use super::issuer::field;
 use super::model::require_same;
 use super::{Run, failure, lock};
@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, now_ms};
-use kanjo_types::{Amount, WalletId};
+use kanjo_types::{Amount, Operation, Refusal, ResultCode, WalletId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::PoisonError;
@@ -41,8 +41,10 @@ pub fn turn_month(run: &Run, deployment: &mut Deployment, world: &World) -> CliR
     let mut closing: Cents = {
         let _paused = run.steps.write().unwrap_or_else(PoisonError::into_inner);
         deployment.calendar.advance()?;
-        confirm_clock(deployment, "node-1", &world.apis)?;
-        confirm_clock(deployment, RETAIL, std::slice::from_ref(&world.retail_api))?;
+        let members = world.apis.iter().map(|api| world.client(api));
+        confirm_clock(deployment, "node-1", &members.collect::<CliResult<Vec<_>>>()?)?;
+        confirm_clock(deployment, RETAIL, &[world.retail.client()?])?;
+        deployment.renew_certificates()?;
         let number = lock(&world.model).closes + 1;
         renew_api_key(deployment, world, number)?;
         let mut model = lock(&world.model);
@@ -50,6 +52,7 @@ pub fn turn_month(run: &Run, deployment: &mut Deployment, world: &World) -> CliR
         let cents = |it| model.dollars.wallets.get(it).map_or(0, |it| it.spendable);
         world.issuer.customers.iter().map(|it| (*it, cents(it))).collect()
     };
+    use_up_log_budget(world)?;
     pay_interest(deployment, world, month, &mut closing)?;
     close(deployment, month, &closing)?;
     let mut model = lock(&world.model);
@@ -58,14 +61,14 @@ pub fn turn_month(run: &Run, deployment: &mut Deployment, world: &World) -> CliR
     Ok(())
 }
 
-/// Confirms the jump at the node in `dir` as an operator would, until all of `apis` follow it.
-fn confirm_clock(deployment: &Deployment, dir: &str, apis: &[String]) -> CliResult {
+/// Confirms the jump at the node in `dir` as an operator would, until all `nodes` follow it.
+fn confirm_clock(deployment: &Deployment, dir: &str, nodes: &[Client]) -> CliResult {
     eventually(|| {
         let confirm = format!("node confirm-clock {}", Timestamp::now().strftime("%FT%TZ"));
         deployment.run_with(&confirm, &["--data", &path(&deployment.dir, dir)])?;
-        for api in apis {
-            if let Some(alert) = Client::new(api)?.status()?.clock.alert {
-                return Err(failure(format!("{api} has the clock alert {alert:?}")).into());
+        for node in nodes {
+            if let Some(alert) = node.status()?.clock.alert {
+                return Err(failure(format!("{} has the clock alert {alert:?}", node.url())).into());
             }
         }
         Ok(())
@@ -84,6 +87,31 @@ fn renew_api_key(deployment: &Deployment, world: &World, month: usize) -> CliRes
     eventually(|| Ok(require_equal("the new API key's acceptance", is_accepted(month)?, true)?))?;
     let Some(expired) = month.checked_sub(2) else { return Ok(()) };
     require_equal("an expired API key's acceptance", is_accepted(expired)?, false)
+}
+
+/// Sends failing payments until the ledger refuses them. The budget must be whole again in every
+/// month, and a payment that succeeds must not need it.
+fn use_up_log_budget(world: &World) -> CliResult {
+    let (spammer, to) = (world.spammer()?, world.operator.wallet);
+    let pay = |amount| {
+        let (from, amount, reference) = (spammer.wallet, Amount(amount), String::new());
+        spammer.draft([Operation::Transfer { token: YEN, from, to, amount, reference }])
+    };
+    let most = SPAMMER_LOG_BYTES / 1_024;
+    let mut recorded = 0;
+    while recorded <= most {
+        match world.financial.submit(pay(u64::MAX.into())) {
+            Err(error) if error.code == Refusal::LogBudgetExceeded.code() => break,
+            receipt => receipt?.require(ResultCode::InsufficientFunds)?,
+        };
+        recorded += 1;
+    }
+    if !(most / 2..=most).contains(&recorded) {
+        return Err(failure(format!("{recorded} failures fit into {SPAMMER_LOG_BYTES} bytes")));
+    }
+    world.financial.execute(pay(1))?;
+    lock(&world.model).yen.pay(spammer.wallet, to, 1);
+    Ok(())
 }
 
 /// Pays the interest for `month`, and adds it to the model and to the `closing` balances.

@@ -48,6 +48,7 @@ fn band(fault: &Injection) -> Band {
         Class::BitFlip => "#8844cc",
         Class::Service => "#888888",
         Class::Peak => "#2288cc",
+        Class::Upgrade => "#33aa55",
     };
     Band { from: fault.from, to: fault.to, name: fault.class.name(), colour }
 }

@@ -40,6 +40,8 @@ const INTERVAL_S_MAX: u64 = 8;
 const TILLS: u64 = 4;
 /// The name of the workload whose latency is plotted.
 pub const PAYMENTS: &str = "payments through the Wallets Manager";
+/// The password of the SQL role `operator`, whose servers listen only on loopback.
+pub const SQL_PASSWORD: &str = "password-of-the-soak";
 /// How long a hold lasts: beyond the pruning of its block, and never until a busy day.
 const HOLD_MS: u64 = 75 * 86_400_000;
 
@@ -282,7 +284,7 @@ pub fn query(url: &str, sql: &str) -> Result<Vec<Vec<String>>, Setback> {
 
 /// Returns the URL of the SQL server at `port`.
 pub fn sql_url(port: u16) -> String {
-    format!("postgresql://operator@127.0.0.1:{port}/kanjo")
+    format!("postgresql://operator:{SQL_PASSWORD}@127.0.0.1:{port}/kanjo")
 }
 
 /// Creates the tables of [`pay_invoice`], and waits until all servers and the mirror have them.

@@ -82,7 +82,7 @@ pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, F
 }
 
 /// Returns the file of the key that a new cluster with TLS has for its operator.
-pub(crate) fn operator_key(dir: &Path) -> PathBuf {
+pub fn operator_key(dir: &Path) -> PathBuf {
     AuthDir::of(dir).path().join("operator.key")
 }
 

@@ -57,6 +57,13 @@ pub struct ClusterPlan {
     pub copies: Option<u16>,
 }
 
+impl NodePlan {
+    /// Serves the API with TLS. The cluster then gets an authority, and requires credentials.
+    pub fn use_tls(&mut self) {
+        self.endpoints.api = self.endpoints.api.replacen("http://", "https://", 1);
+    }
+}
+
 /// Port range for [`free_endpoints`]. It lies below the ephemeral range, so that an outgoing
 /// connection cannot take a chosen port before the node binds it.
 const PORTS: std::ops::Range<u16> = 10_000..30_000;
@@ -267,9 +274,7 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let mut nodes = nodes.collect::<CliResult<Vec<NodePlan>>>()?;
     assign_attestors(&mut nodes, &args.attestors)?;
     if args.tls || nodes.iter().any(|node| !node.endpoints.listen.ip().is_loopback()) {
-        for node in &mut nodes {
-            node.endpoints.api = node.endpoints.api.replacen("http://", "https://", 1);
-        }
+        nodes.iter_mut().for_each(NodePlan::use_tls);
     }
     let plan = args.ledger.plan(ctx, nodes)?;
     let genesis = plan.create(&args.dir)?;
