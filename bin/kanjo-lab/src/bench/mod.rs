@@ -58,8 +58,8 @@ pub enum BenchCommand {
         kanjo bench apps --gateways 2 --load http1 --load batch\n\n\
         Each client has its own address and credential, and uses TLS. Each payment has an\n\
         idempotency key and an external id. The report has the CPU time per payment of every\n\
-        process and, with gateways, a projection to separate machines. Afterwards the balances\n\
-        are checked.")]
+        process and, with gateways, a projection to separate machines. With one node, PostgreSQL\n\
+        makes the same payments if it is installed. Afterwards the balances are checked.")]
     Apps(apps::AppsArgs),
     /// Measure the rate, memory and start time of one node as its ledger outgrows the cache.
     #[command(after_help = "Example:\n  kanjo bench growth --plot growth.svg\n  \

@@ -61,6 +61,10 @@ fn the_cost_of_single_payments_is_compared_with_batches_and_projected() {
     assert_eq!(column(&single["processes"], "role"), json!(roles));
     assert!(single["leader_to_batched"].as_f64() > Some(0.0), "{json:#}");
     assert_eq!(column(&json["projection"]["rates"], "gateways"), json!([1, 2, 4]));
+    for load in json["loads"].as_array().expect("the loads") {
+        let is_compared = load["postgresql"]["per_second"].is_u64();
+        assert_eq!(is_compared, kanjo_testing::postgres::find().is_some(), "{json:#}");
+    }
 }
 
 /// The benchmark fails unless every payment succeeds and the balances are right after each restart.

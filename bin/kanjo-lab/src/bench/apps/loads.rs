@@ -18,10 +18,10 @@ use std::ops::ControlFlow;
 use std::time::Instant;
 
 /// The batched load: payments per request, and requests in flight.
-const BATCH_SIZE: usize = 1_000;
-const BATCH_CONNECTIONS: usize = 4;
+pub const BATCH_SIZE: usize = 1_000;
+pub const BATCH_CONNECTIONS: usize = 4;
 /// The warm-up has this fraction of a load's payments, and at least one for each client.
-const WARM_UP_DIVISOR: usize = 10;
+pub const WARM_UP_DIVISOR: usize = 10;
 /// Maximum number of the Wallets Manager's customers.
 const CUSTOMERS_MAX: usize = 1_000;
 
@@ -51,14 +51,33 @@ impl From<Load> for &str {
     }
 }
 
+/// The rate and the latency of payments.
+#[derive(Clone, Copy, Default, Serialize)]
+pub struct Rate {
+    pub per_second: u64,
+    pub p50_us: u64,
+    pub p99_us: u64,
+}
+
+impl Rate {
+    pub fn of(outcome: &Outcome) -> Self {
+        Self {
+            per_second: per_second(outcome.payments, outcome.elapsed),
+            p50_us: outcome.latency_at(0.5),
+            p99_us: outcome.latency_at(0.99),
+        }
+    }
+}
+
 /// The results of one load.
 #[derive(Serialize)]
 pub struct Measurement {
     pub load: Load,
     pub payments: u64,
-    pub per_second: u64,
-    pub p50_us: u64,
-    pub p99_us: u64,
+    #[serde(flatten)]
+    pub rate: Rate,
+    /// The same payments in PostgreSQL, if that was measured.
+    pub postgresql: Option<Rate>,
     pub processes: Vec<ProcessCost>,
     /// The leader's CPU time per payment, as a multiple of that in the batched load.
     pub leader_to_batched: Option<f64>,
@@ -155,14 +174,13 @@ impl Load {
         };
         let (_, before) = run(warm_up)?;
         let (outcome, after) = run(measured)?;
-        let Outcome { payments, elapsed, .. } = outcome;
+        let payments = outcome.payments;
         let pairs = after.into_iter().zip(&before);
         Ok(Measurement {
             load: self,
             payments,
-            per_second: per_second(payments, elapsed),
-            p50_us: outcome.latency_at(0.5),
-            p99_us: outcome.latency_at(0.99),
+            rate: Rate::of(&outcome),
+            postgresql: None,
             processes: pairs.map(|(after, before)| after.since(before, payments)).collect(),
             leader_to_batched: None,
         })
@@ -186,20 +204,31 @@ fn one_per_call(
     signed: &[SignedTransaction],
     threads: usize,
 ) -> CliResult<Outcome> {
+    let threads: Vec<&Client> = clients.iter().cycle().take(threads).collect();
+    on_connections(&threads, signed, |client, one| match client.submit(one)? {
+        SubmitOutcome::Recorded { result, .. } if result.is_ok() => Ok(1),
+        other => Err(CliError::new("bench", format!("a payment failed: {other:?}"))),
+    })
+}
+
+/// Sends each request on the next free connection. `send` returns the number of payments made.
+pub fn on_connections<C: Sync, R: Sync>(
+    connections: &[C],
+    requests: &[R],
+    send: impl Fn(&C, &R) -> CliResult<u64> + Sync,
+) -> CliResult<Outcome> {
     let mut latency_us = load::histogram()?;
-    let threads = clients.iter().cycle().take(threads).map(|it| (it, latency_us.clone())).collect();
+    let threads = connections.iter().map(|it| (it, latency_us.clone())).collect();
     let start = Instant::now();
-    let parts = load::drive(threads, None, |(client, latency_us), turn| {
-        let Some(one) = signed.get(turn.position) else { return Ok(ControlFlow::Break(())) };
+    let parts = load::drive(threads, None, |(connection, latency_us), turn| {
+        let Some(request) = requests.get(turn.position) else { return Ok(ControlFlow::Break(())) };
         let sent = Instant::now();
-        match client.submit(one)? {
-            SubmitOutcome::Recorded { result, .. } if result.is_ok() => {}
-            other => return Err(CliError::new("bench", format!("a payment failed: {other:?}"))),
-        }
-        latency_us.saturating_record(u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX));
+        let payments = send(connection, request)?;
+        let us = u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX);
+        latency_us.saturating_record_n(us, payments);
         Ok(ControlFlow::Continue(()))
     })?;
-    let (elapsed, payments) = (start.elapsed(), signed.len() as u64);
+    let elapsed = start.elapsed();
     parts.into_iter().for_each(|(_, part)| latency_us += part);
-    Ok(Outcome { elapsed, payments, failed: 0, first_failure: None, latency_us })
+    Ok(Outcome { elapsed, payments: latency_us.len(), failed: 0, first_failure: None, latency_us })
 }

@@ -1,11 +1,12 @@
 //! `kanjo bench apps`: payments as applications send them, one per request from many clients,
-//! compared with the batches of the same run.
+//! compared with batches and with PostgreSQL in the same run.
 
 pub mod deployment;
 mod http;
 mod loads;
 pub mod manager;
 pub mod payments;
+mod postgresql;
 mod report;
 pub mod usage;
 
@@ -18,6 +19,7 @@ use loads::Load;
 pub use loads::{batches, send_batches};
 use payments::RandomPayments;
 pub use payments::pairs;
+use postgresql::Baseline;
 use report::Report;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -61,6 +63,8 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     let ledger =
         Deployment::start(Topology { nodes, gateways, clients }, args.binaries.as_deref())?;
     let mut payments = RandomPayments::create(&ledger.genesis, ledger.leader()?, accounts)?;
+    // One server is no counterpart of a cluster.
+    let mut baseline = if nodes == 1 { Baseline::start(accounts)? } else { None };
     let mut chosen = Load::value_variants().to_vec();
     chosen.retain(|load| args.loads.is_empty() || args.loads.contains(load));
     let total: usize = chosen.iter().map(|load| load.share_of(args.payments)).sum();
@@ -69,13 +73,20 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     for load in chosen {
         let count = load.share_of(args.payments);
         bar.set_message(load.name());
-        loads.push(load.run(&ledger, &mut payments, count)?);
+        let mut measurement = load.run(&ledger, &mut payments, count)?;
+        if let Some(baseline) = &mut baseline {
+            measurement.postgresql = baseline.run(load, clients, count)?;
+        }
+        loads.push(measurement);
         bar.inc(count as u64);
     }
     bar.finish_and_clear();
     payments.check(ledger.leader()?)?;
+    baseline.iter().try_for_each(Baseline::check)?;
+    let postgresql = baseline.as_ref().map(Baseline::name);
     let addresses = ledger.clients.iter().map(|it| it.address).collect::<BTreeSet<_>>().len();
     let projection = report::compare(&mut loads, cores);
-    let report = Report { accounts, clients, addresses, nodes, gateways, loads, projection };
+    let report =
+        Report { accounts, clients, addresses, nodes, gateways, postgresql, loads, projection };
     finish(ctx, &report, &report.summary())
 }

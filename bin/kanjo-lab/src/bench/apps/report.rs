@@ -2,6 +2,7 @@
 #![allow(clippy::float_arithmetic, reason = "only for displayed rates and ratios")]
 
 use super::loads::{Load, Measurement};
+use super::postgresql::CONNECTIONS_MAX;
 use super::usage::{ProcessCost, Role};
 use crate::report::{Section, Table, optional};
 use kanjo_cli_kit::output::format::us_to_ms;
@@ -24,6 +25,8 @@ pub struct Report {
     pub addresses: usize,
     pub nodes: usize,
     pub gateways: usize,
+    /// The name and version of PostgreSQL, if it made the same payments.
+    pub postgresql: Option<String>,
     pub loads: Vec<Measurement>,
     pub projection: Option<Projection>,
 }
@@ -109,14 +112,20 @@ impl Report {
              addresses: {addresses}, accounts: {}",
             grouped(accounts as u64)
         );
-        let rates = Table::new(&self.loads)
+        let ms = |us| format!("{:.2} ms", us_to_ms(us));
+        let mut rates = Table::new(&self.loads)
             .text("load", |it| it.load.name())
-            .count("per second", |it| it.per_second)
-            .number("p50", |it| format!("{:.2} ms", us_to_ms(it.p50_us)))
-            .number("p99", |it| format!("{:.2} ms", us_to_ms(it.p99_us)))
+            .count("per second", |it| it.rate.per_second)
+            .number("p50", |it| ms(it.rate.p50_us))
+            .number("p99", |it| ms(it.rate.p99_us))
             .number("leader's CPU to batch", |it| {
                 optional(it.leader_to_batched.map(|ratio| format!("{ratio:.1} ×")))
             });
+        if self.postgresql.is_some() {
+            rates = rates
+                .number("PostgreSQL per second", |it| optional(it.postgresql.map(|it| grouped(it.per_second))))
+                .number("its p50", |it| optional(it.postgresql.map(|it| ms(it.p50_us))));
+        }
         let processes = self.loads.iter().flat_map(|it| &it.processes);
         let processes: BTreeSet<_> = processes.map(|it| (it.role, label(it))).collect();
         let processes: Vec<String> = processes.into_iter().map(|(_, label)| label).collect();
@@ -128,6 +137,13 @@ impl Report {
             });
         }
         let summary = Section::new(title).table(rates).table(costs);
+        let summary = match &self.postgresql {
+            Some(name) => summary.paragraph(format!(
+                "{name} has its default settings, at most {CONNECTIONS_MAX} connections, and no TLS,\n\
+                 signatures or hashes."
+            )),
+            None => summary,
+        };
         let summary = match &self.projection {
             Some(projection) => summary.sections([projection.summary()]),
             None => {
@@ -149,12 +165,15 @@ mod tests {
             ProcessCost { name: String::new(), role, cpu_us, stages_us }
         };
         let processes = costs.iter().map(cost).collect();
-        let leader_to_batched = None;
-        let payments = 1;
-        let per_second = 1;
-        let p50_us = 1;
-        let p99_us = 1;
-        Measurement { load, payments, per_second, p50_us, p99_us, processes, leader_to_batched }
+        let rate = Default::default();
+        Measurement {
+            load,
+            payments: 1,
+            rate,
+            postgresql: None,
+            processes,
+            leader_to_batched: None,
+        }
     }
 
     #[test]
