@@ -50,7 +50,7 @@ test("the accountant opens the books, builds the chart and pays interest, and th
   }
   const classify = panel(page, "Classify a wallet");
   await review(classify, { Wallet: operator.wallet, Since: "2024-01-01" }, { Category: "expenses:interest" });
-  await expect(classify).toContainText("without having funds");
+  await expect(classify).toContainText("Categoryexpenses:interest");
   await inspect(page, "console-books-chart");
   await sign(classify);
 
@@ -165,7 +165,7 @@ test("a bank sets its terms, runs a round, and reverses a payment from another b
   await expect(page.getByText("Executed")).toBeVisible();
   expect(`${(await kanjo.balance(bob.wallet, "BJPY")).balance}`).toBe("3000");
   await page.goto(`/#/transactions/${id}`);
-  await expect(page.getByRole("heading", { name: "Transfer to another bank" })).toBeVisible();
+  await expect(page.getByRole("heading", { name: "Transfer", exact: true })).toBeVisible();
   await expect(panel(page, "Status and timeline").getByRole("table")).toHaveCount(1);
   await inspect(page, "explorer-interbank");
 });

@@ -58,11 +58,15 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
     if (operation?.type !== "transfer" && operation?.type !== "pay_request") continue;
     const { token, amount_minor: amount, from, to } = operation;
     const { reference } = operation.type === "transfer" ? operation : entry;
-    const sides = entry.direction === "debit" ? [from, to] : [to, from];
+    const isDebit = entry.direction === "debit";
+    const [own, other] = isDebit ? [from, to] : [to, from];
+    // Between banks, the operation names only the payer's token, and each bank's account stands for a wallet.
+    const isBank = entry.account === "interbank";
+    const payerToken = isDebit ? (isBank ? token : entry.token) : (entry.counterparty_token ?? entry.token);
     ensureSame(
       "a payment",
-      [entry.token, entry.amount_minor, entry.wallet, entry.counterparty, entry.reference],
-      [token, amount, ...sides, reference],
+      [payerToken, entry.amount_minor, isBank ? own : entry.wallet, entry.counterparty, entry.reference],
+      [token, amount, own, other, reference],
     );
   }
   return { ...proof, view };
