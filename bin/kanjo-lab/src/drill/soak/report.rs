@@ -182,7 +182,7 @@ impl Report {
             self.member_panel("newest snapshot, height", |it| it.snapshot_height),
         ];
         let explanation = "Pruning deletes the blocks below the older of two snapshots. The state\n\
-            and the snapshots keep every order number, and a larger state gets fewer snapshots.";
+            and the snapshots keep every order number.";
         self.chart("Disk", explanation, &panels)
     }
 

@@ -533,6 +533,26 @@ fn a_transfer_survives_wrong_staged_blocks_and_a_crash_at_every_step_of_its_inst
 }
 
 #[test]
+fn a_large_state_gets_its_next_snapshot_after_four_weeks() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.configure = frequent_snapshots;
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    place_holds(&mut cluster, leader, 2_000);
+    pay(&mut cluster, leader, 80);
+    skip_days(&mut cluster, leader, 3);
+    // These are far fewer transactions than the state has rows.
+    pay(&mut cluster, leader, 80);
+    skip_days(&mut cluster, leader, 24);
+    let end_of_week_4 = cluster.tip(leader).0;
+    skip_days(&mut cluster, leader, 2);
+    skip_days(&mut cluster, leader, 3);
+    wait(&mut cluster, "all have a snapshot from the fifth week", |it| {
+        (0..3).all(|n| newest_snapshot(it, n).is_some_and(|(height, _)| height > end_of_week_4))
+    });
+}
+
+#[test]
 fn a_snapshot_holds_the_record_of_a_large_batch_once() {
     let mut cluster = Cluster::new(3, 0, 4);
     cluster.configure = frequent_snapshots;

@@ -37,6 +37,8 @@ const CHUNK_BYTES_TARGET: usize = 1 << 20;
 const PENDING_BYTES_MAX: usize = 4 << 20;
 /// Number of header hashes that cost a snapshot about as much as one row.
 const HASHES_PER_ROW: u64 = 16;
+/// The ledger time after which even a large state gets another snapshot: four weeks.
+const SNAPSHOT_AGE_MS_MAX: u64 = 28 * 86_400_000;
 
 /// Interval at which a long build reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -71,12 +73,14 @@ pub struct Backlog {
     pub height: u64,
     /// Transactions and blocks since the snapshot.
     weight: u64,
+    /// The time of the last block counted.
+    time_ms: u64,
 }
 
 impl Backlog {
     /// Starts counting after the snapshot at `height`, or after the genesis.
     pub fn after(height: u64) -> Self {
-        Self { height, weight: 0 }
+        Self { height, weight: 0, time_ms: 0 }
     }
 }
 
@@ -101,17 +105,27 @@ impl Compaction<'_> {
     ) -> Result<bool, SnapshotError> {
         // Each snapshot rewrites the whole state, so a large one is rewritten less often.
         let size = |it: &Snapshot| it.manifest.rows() + it.height() / HASHES_PER_ROW;
-        let due = interval.max(self.previous.map_or(0, size));
-        while backlog.weight < due && backlog.height + 1 < self.blocks.next_height() {
+        // Each order number adds a row, so by size alone the intervals would double for ever, and
+        // most of the log could never be pruned.
+        let is_outdated = |it: &Snapshot, backlog: &Backlog| {
+            backlog.weight >= size(it)
+                || backlog.time_ms.saturating_sub(it.manifest.at.header.time_ms)
+                    >= SNAPSHOT_AGE_MS_MAX
+        };
+        let is_due = |backlog: &Backlog| {
+            backlog.weight >= interval && self.previous.is_none_or(|it| is_outdated(it, backlog))
+        };
+        while !is_due(backlog) && backlog.height + 1 < self.blocks.next_height() {
             self.check_running()?;
             let header = self.blocks.signed_header(backlog.height + 1)?.header;
             if header.time_ms >= before_ms {
                 break;
             }
             backlog.height += 1;
+            backlog.time_ms = header.time_ms;
             backlog.weight += u64::from(header.transactions) + 1;
         }
-        Ok(backlog.weight >= due)
+        Ok(is_due(backlog))
     }
 
     /// Builds the snapshot at `height`, and checks its manifest against the certified header.
