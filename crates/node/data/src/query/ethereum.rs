@@ -104,15 +104,23 @@ fn logs_of(
     for call in calls(entry) {
         logs.extend(call.logs.iter().map(|log| (call.operation, (log.clone(), Some(call.from)))));
     }
-    // A facade logs a payment to another bank as a transfer of its own token. These logs then
-    // exchange that for the payee's, so that the logs of each token add up to its balances.
+    // A facade logs a payment to another bank as a transfer of its own token, which the payee does
+    // not get. That becomes a redemption and an issuance, as for any payment between banks.
     for it in postings.iter().filter(|it| matches!(it.item, Some(Item::Contract(_)))) {
-        let (from, to) = match (it.from, it.to) {
-            (Account::Interbank { .. }, to) => (Address::ZERO, holder(to)),
-            (_, Account::Interbank { wallet, .. }) => (address_of(wallet), Address::ZERO),
-            _ => continue,
-        };
-        logs.push((it.operation, (facade::transfer_log(it.token, from, to, it.amount), None)));
+        let log = |from, to| facade::transfer_log(it.token, from, to, it.amount);
+        match (it.from, it.to) {
+            (Account::Interbank { .. }, to) => {
+                logs.push((it.operation, (log(Address::ZERO, holder(to)), None)));
+            }
+            (from, Account::Interbank { wallet, .. }) => {
+                let emitted = log(holder(from), address_of(wallet));
+                let mut of_call = logs.iter_mut().filter(|(at, _)| *at == it.operation);
+                if let Some((_, (found, _))) = of_call.find(|(_, (log, _))| *log == emitted) {
+                    *found = log(holder(from), Address::ZERO);
+                }
+            }
+            _ => {}
+        }
     }
     logs.sort_by_key(|(operation, _)| *operation);
     logs.into_iter().map(|(_, log)| log).collect()

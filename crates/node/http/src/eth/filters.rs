@@ -41,6 +41,9 @@ pub(super) fn check_filter(filter: &Filter) -> RpcResult<()> {
         let why = "a filter has no blockHash, and at most 256 addresses and topics";
         return Err(RpcError::invalid_params(why));
     }
+    if filter.get_from_block().zip(filter.get_to_block()).is_some_and(|(from, to)| from > to) {
+        return Err(RpcError::invalid_params("fromBlock is after toBlock"));
+    }
     Ok(())
 }
 

@@ -253,7 +253,11 @@ impl Rpc<'_> {
         let (count, newest, percentiles): (U64, BlockNumberOrTag, Option<Vec<f64>>) =
             call.params(3)?;
         let newest = self.height_of(newest);
-        let percentiles = percentiles.map_or(0, |it| it.len());
+        let percentiles = percentiles.unwrap_or_default();
+        if !percentiles.is_sorted() || !percentiles.iter().all(|it| (0.0..=100.0).contains(it)) {
+            return Err(RpcError::invalid_params("percentiles must ascend from 0 to 100"));
+        }
+        let percentiles = percentiles.len();
         if newest > self.api.reader.tip().height || percentiles > FEE_HISTORY_MAX {
             return Err(RpcError::invalid_params("an unknown block, or more than 100 percentiles"));
         }

@@ -78,7 +78,8 @@ impl<'a> Call<'a> {
         let text = self.params.map_or("[]", RawValue::get);
         let mut list: Vec<Value> = serde_json::from_str(text).map_err(RpcError::invalid_params)?;
         if list.iter().skip(count).any(|extra| !extra.is_null()) {
-            return Err(RpcError::invalid_params(format!("this method takes at most {count}")));
+            let why = format!("this method takes at most {count} parameters, and no overrides");
+            return Err(RpcError::invalid_params(why));
         }
         list.resize(count, Value::Null);
         serde_json::from_value(list.into()).map_err(RpcError::invalid_params)
@@ -283,6 +284,11 @@ fn why_unsupported(method: &str) -> Option<&'static str> {
         "eth_getStorageValues" => "send a batch of eth_getStorageAt",
         "eth_createAccessList" | "eth_getBlockAccessList" => {
             "gas is free, so transactions need no access list"
+        }
+        "eth_capabilities" => "every block that the node holds can be read; see /v1/status",
+        "net_peerCount" => "the members of a cluster are in /v1/cluster",
+        "debug_traceBlockByHash" | "debug_traceBlockByNumber" | "debug_traceCall" => {
+            "only recorded transactions are traced; use debug_traceTransaction"
         }
         "eth_blobBaseFee" => "a ledger has no blobs",
         "eth_config" => "a ledger has no schedule of forks; its rules are in /v1/genesis",

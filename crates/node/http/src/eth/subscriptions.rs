@@ -60,8 +60,10 @@ fn parse(params: &[Value]) -> RpcResult<Option<Filter>> {
             ));
         }
     };
-    if filter.get_from_block().or(filter.get_to_block()).is_some() {
-        return Err(RpcError::invalid_params("a subscription has no block range; use eth_getLogs"));
+    // go-ethereum's client sends block 0 if its caller names none, and expects only new logs.
+    if filter.get_from_block().filter(|from| *from > 0).or(filter.get_to_block()).is_some() {
+        let why = "a subscription has only new logs; omit the blocks, and use eth_getLogs for them";
+        return Err(RpcError::invalid_params(why));
     }
     check_filter(&filter).map(|()| Some(filter))
 }

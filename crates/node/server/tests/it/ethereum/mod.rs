@@ -2,6 +2,7 @@
 
 mod customers;
 mod history;
+mod interbank;
 mod sockets;
 
 use crate::access::Bank;

@@ -77,7 +77,9 @@ fn a_socket_has_all_methods_and_the_events_that_its_client_may_see_until_its_key
     assert_eq!(Socket::open(&rpc, Some("https://other.example")).err(), Some(403));
     let socket = &mut Socket::open(&rpc, None).unwrap();
     let heads = socket.subscribe(json!(["newHeads"]));
-    let logs = socket.subscribe(json!(["logs", { "address": YEN }]));
+    // This range is what go-ethereum's client sends by default.
+    let filter = json!({ "address": YEN, "fromBlock": "0x0", "toBlock": "latest" });
+    let logs = socket.subscribe(json!(["logs", filter]));
     for (from, to, amount) in [(2, 3, 7), (2, 1, 8)] {
         bank.run(from, vec![bank.call(from, YEN, transfer(bank.address(to), amount))]);
     }
