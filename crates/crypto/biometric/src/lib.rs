@@ -46,6 +46,9 @@ pub enum FeatureError {
     /// A value is not a finite number.
     #[error("a feature is infinite, too large or not a number")]
     NotFinite,
+    /// A reading says nothing about a person, like that of a model that has found no face.
+    #[error("all features of a reading are equal; check that the model has found a face")]
+    Blank,
     /// Two readings, or a reading and the sketch, have different lengths.
     #[error("a reading has {found} features, but {expected} are expected")]
     Mismatch {
@@ -54,9 +57,9 @@ pub enum FeatureError {
         /// The length of this one.
         found: usize,
     },
-    /// An enrolment has too few readings.
+    /// An enrolment has too few different readings.
     #[error(
-        "an enrolment needs at least 5 readings of the owner, and 20 of different other people"
+        "an enrolment needs at least 5 different readings of the owner, and 20 of other people"
     )]
     TooFew,
     /// The owner could not use the key.
@@ -85,8 +88,20 @@ impl Readings {
         }
         let readings = Self(readings.iter().map(|it| DVector::from_column_slice(it)).collect());
         readings.check_length(expected)?;
-        let is_finite = readings.0.iter().all(|it| it.norm_squared().is_finite());
-        if is_finite { Ok(readings) } else { Err(FeatureError::NotFinite) }
+        if !readings.0.iter().all(|it| it.norm_squared().is_finite()) {
+            return Err(FeatureError::NotFinite);
+        }
+        let is_blank = readings.0.iter().any(|it| it.min() >= it.max());
+        if is_blank { Err(FeatureError::Blank) } else { Ok(readings) }
+    }
+
+    /// Returns whether at least `count` of the readings differ from each other.
+    fn has_distinct(&self, count: usize) -> bool {
+        let mut distinct = Vec::new();
+        self.0.iter().any(|reading| {
+            distinct.extend(Some(reading).filter(|it| !distinct.contains(it)));
+            distinct.len() >= count
+        })
     }
 
     fn check_length(&self, expected: usize) -> Result<(), FeatureError> {
@@ -149,7 +164,7 @@ pub fn enroll(
 ) -> Result<(Secret, Helper), FeatureError> {
     let count = owner.0.first().map_or(0, DVector::len);
     population.check_length(count)?;
-    if owner.0.len() < OWNER_READINGS_MIN || population.0.len() < POPULATION_MIN {
+    if !owner.has_distinct(OWNER_READINGS_MIN) || !population.has_distinct(POPULATION_MIN) {
         return Err(FeatureError::TooFew);
     }
     let centre = population.0.iter().sum::<DVector<f32>>() / population.0.len() as f32;

@@ -95,8 +95,10 @@ fn an_enrolment_that_would_fail_its_owner_or_accept_another_is_refused() {
     assert_eq!(sensor.enroll(&enough, &others[1..]).err(), Some(FeatureError::TooFew));
     let crowd = Readings::new(&sensor.people(5)).unwrap();
     assert_eq!(sensor.enroll(&crowd, &others).err(), Some(FeatureError::Inconsistent));
-    let flat = Readings::new(&vec![vec![1.0; 128]; 5]).unwrap();
-    assert!(sensor.enroll(&flat, &vec![vec![1.0; 128]; 20]).is_err());
+    let copies = Readings::new(&vec![person.clone(); 5]).unwrap();
+    assert_eq!(sensor.enroll(&copies, &others).err(), Some(FeatureError::TooFew));
+    let twins = vec![sensor.person(); 20];
+    assert_eq!(sensor.enroll(&enough, &twins).err(), Some(FeatureError::TooFew));
     others.push(person);
     assert_eq!(sensor.enroll(&enough, &others).err(), Some(FeatureError::StrangerMatches(21)));
 }
@@ -111,10 +113,11 @@ fn unusable_readings_and_sketches_are_refused() {
     for value in [f32::NAN, f32::MAX] {
         assert_eq!(refusal(&[vec![value; 128]]), Some(FeatureError::NotFinite));
     }
+    assert_eq!(refusal(&[vec![0.0; 128]]), Some(FeatureError::Blank));
     let mismatch = Some(FeatureError::Mismatch { expected: 128, found: 129 });
     assert_eq!(refusal(&[vec![1.0; 128], vec![1.0; 129]]), mismatch);
     let helper = Helper::from_bytes(&[0; 4 * 128 * 129]).unwrap();
-    let longer = Readings::new(&[vec![1.0; 129]]).unwrap();
+    let longer = Readings::new(&Sensor::new(129).people(1)).unwrap();
     assert_eq!(reproduce(&longer, &Secret::default(), &helper).err(), mismatch);
     for bytes in [&[][..], &[0; 4 * 128 * 129 + 1], &[0xff; 4 * 128 * 129]] {
         assert_eq!(Helper::from_bytes(bytes).err(), Some(FeatureError::Damaged));
