@@ -13,8 +13,8 @@ use kanjo_testing::postgres::{self, Postgres};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng as _;
 
-/// The size of the connection pool. More connections make PostgreSQL slower, not faster.
-pub const CONNECTIONS_MAX: usize = 32;
+/// The size of the connection pool. On two cores, PostgreSQL was slower with 8 and with 32.
+pub const CONNECTIONS_MAX: usize = 16;
 
 /// The function locks wallets in the order of their ids, so that it cannot deadlock. A batch
 /// changes each balance once, by the sum of its payments.

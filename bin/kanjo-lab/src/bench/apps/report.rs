@@ -123,7 +123,9 @@ impl Report {
             });
         if self.postgresql.is_some() {
             rates = rates
-                .number("PostgreSQL per second", |it| optional(it.postgresql.map(|it| grouped(it.per_second))))
+                .number("PostgreSQL per second", |it| {
+                    optional(it.postgresql.map(|it| grouped(it.per_second)))
+                })
                 .number("its p50", |it| optional(it.postgresql.map(|it| ms(it.p50_us))));
         }
         let processes = self.loads.iter().flat_map(|it| &it.processes);

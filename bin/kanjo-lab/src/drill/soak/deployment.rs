@@ -5,7 +5,7 @@
 //! DIR/retail/   the business zone's node               DIR/BANK/                a terminal
 //! DIR/home/     the operator's and the relayer's keys  DIR/logs/                the services' logs
 //! DIR/manager/  the Wallets Manager                    DIR/release/             the next binaries
-//! DIR/auth/     the certificate authority              DIR/NAME.key             a service's API key
+//! DIR/auth/     the certificate authority              DIR/NAME.key             an API key
 //! ```
 
 use super::calendar::Calendar;
