@@ -1,10 +1,9 @@
 //! The logs of a payment between banks.
 
 use super::*;
-use crate::common::money::{sign_with, submit_ok};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::transaction::CreateToken;
-use kanjo_types::{Amount, TokenId};
+use kanjo_types::{Amount, TokenId, WalletId};
 
 /// A scanner of incoming transfers would otherwise credit the payee in both tokens.
 #[test]
@@ -16,13 +15,15 @@ fn an_erc20_payment_to_another_bank_is_one_deposit_in_the_payees_token() {
         let (policy, grants) = Default::default();
         Operation::CreateToken(CreateToken { symbol, name, decimals: 0, issuer, policy, grants })
     };
-    let terms = |token, other, wallet: usize| {
-        let (limit, wallet, mode) = (Amount(100), ledger.wallets[wallet], SettlementMode::Netting);
+    let terms = |token, other, number| {
+        let wallet = WalletId::derive(ledger.genesis.chain_id(), ledger.users[0], number);
+        let (limit, mode) = (Amount(100), SettlementMode::Netting);
         let terms = InterbankTerms { enabled: true, limit, settlement_token, wallet, mode };
         Operation::SetInterbankTerms { token, other, terms }
     };
-    let agree = vec![create("OTHER"), create("RES"), terms(JPY, other, 0), terms(other, JPY, 3)];
-    submit_ok(&bank.admin, &sign_with(ledger, 0, &[3], agree));
+    let second_wallet = Operation::CreateWallet { owner: ledger.users[0], number: 1 };
+    bank.run(0, vec![create("OTHER"), create("RES"), second_wallet]);
+    bank.run(0, vec![terms(JPY, other, 0), terms(other, JPY, 1)]);
     bank.run(2, vec![Operation::SetBank { wallet: ledger.wallets[2], tokens: vec![other] }]);
 
     let (rpc, payer, payee) = (bank.staff(), bank.address(1), bank.address(2));
