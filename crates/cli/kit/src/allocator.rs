@@ -39,12 +39,15 @@ pub fn limit_memory(mib: usize) {
 pub fn configure() {
     let mib = Memory::of_process().mib;
     let delay_ms = if mib < AMPLE_MEMORY_MIB { SHORT_PURGE_DELAY_MS } else { PURGE_DELAY_MS };
-    // SAFETY: each call only accesses one integer in mimalloc's option table.
+    // SAFETY: `mi_collect` touches only free memory, and each other call one integer in mimalloc's
+    // option table.
     unsafe {
         // The bindings have no name for this option, and another version might renumber it.
         if let PURGE_DELAY_DEFAULT_MS | PURGE_DELAY_MS = libmimalloc_sys::mi_option_get(PURGE_DELAY)
         {
             libmimalloc_sys::mi_option_set_default(PURGE_DELAY, delay_ms);
+            // A purge that is pending under the old delay would hold up all others until it is due.
+            libmimalloc_sys::mi_collect(true);
         }
         if mib < SMALL_MEMORY_MIB {
             libmimalloc_sys::mi_option_set_default(OBJECT_SIZE_MAX, SMALL_OBJECT_KIB_MAX);
