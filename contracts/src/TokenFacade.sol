@@ -27,6 +27,15 @@ interface ILedger {
         string memo;
     }
 
+    struct Payment {
+        bool isPaid;
+        bool fromContract;
+        bool toContract;
+        bool toOtherBank;
+        uint256 fee;
+        address feeReceiver;
+    }
+
     function describe() external view returns (string memory, string memory, uint8, uint256);
     function balanceOf(address owner) external view returns (uint256);
     function revocations(address owner) external view returns (uint256);
@@ -36,7 +45,7 @@ interface ILedger {
         returns (bool isSigner);
     function pay(address spender, address from, address to, uint256 amount)
         external
-        returns (bool isPaid, bool fromContract, bool toContract, uint256 fee, address feeReceiver);
+        returns (Payment memory);
     function isMirror() external view returns (bool);
     function order(Order calldata request) external returns (bytes16);
     function orderStatus(bytes16 id) external view returns (OrderStatus, uint256, string memory);
@@ -259,12 +268,13 @@ contract TokenFacade is ERC20("", "") {
     /// @dev Returns the fee that `from` has paid on top, and whether `to` is a contract.
     function _pay(address from, address to, uint256 value) private returns (uint256, bool) {
         _checkParties(from, to);
-        (bool isPaid, bool fromContract, bool toContract, uint256 fee, address feeReceiver) =
-            LEDGER.pay(msg.sender, from, to, value);
-        if (isPaid) {
-            emit Transfer(from, to, fromContract ? value - fee : value);
-            if (fee != 0) emit Transfer(from, feeReceiver, fee);
-        } else if (toContract) {
+        ILedger.Payment memory it = LEDGER.pay(msg.sender, from, to, value);
+        if (it.isPaid) {
+            // A payee at another bank gets that bank's token, so in this one it is a redemption.
+            address receiver = it.toOtherBank ? address(0) : to;
+            emit Transfer(from, receiver, it.fromContract ? value - it.fee : value);
+            if (it.fee != 0) emit Transfer(from, it.feeReceiver, it.fee);
+        } else if (it.toContract) {
             // The bank can refuse an order, so a contract can count only on one that has settled.
             Prepayment storage prepayment = _settle(from, to);
             require(prepayment.settled >= value, "not prepaid: call prepay, and wait for the bank");
@@ -274,7 +284,7 @@ contract TokenFacade is ERC20("", "") {
             address spender = msg.sender == from ? address(0) : msg.sender;
             _payOut(ILedger.OrderKind.Payout, Payout(tx.origin, spender, from, to, value));
         }
-        return (fromContract ? 0 : fee, toContract);
+        return (it.fromContract ? 0 : it.fee, it.toContract);
     }
 
     /// @dev A retry keeps the first caller and spender, so that nobody can replace a frozen one.

@@ -23,13 +23,15 @@ pub struct Transfer {
     pub to_contract: bool,
 }
 
-/// The fee of a payment: part of its amount if a contract pays, and otherwise on top of it.
+/// What a facade needs to log a payment that was made.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Fee {
-    /// The amount; zero if there was no fee.
-    pub amount: Amount,
-    /// Its receiver.
-    pub receiver: Address,
+pub struct Paid {
+    /// The fee, or zero. It is part of the amount if a contract pays, and otherwise on top of it.
+    pub fee: Amount,
+    /// The receiver of the fee.
+    pub fee_receiver: Address,
+    /// Whether the amount was redeemed, because the payee gets the token of another bank.
+    pub to_other_bank: bool,
 }
 
 /// An order to pay mirror money in the financial zone.
@@ -89,7 +91,7 @@ pub trait Host {
     ///
     /// # Errors
     /// The rule that forbids the payment. The caller must then roll back.
-    fn pay(&mut self, transfer: Transfer) -> Result<Fee, ResultCode>;
+    fn pay(&mut self, transfer: Transfer) -> Result<Paid, ResultCode>;
 
     /// Reserves mirror money and sends an order.
     ///

@@ -23,7 +23,7 @@ mod transaction;
 
 pub use alloy_rpc_types_trace::geth::{CallConfig, CallFrame};
 pub use engine::{Environment, GasBudget, Message, Outcome};
-pub use host::{Fee, Host, Order, Transfer};
+pub use host::{Host, Order, Paid, Transfer};
 pub use privacy::Privacy;
 pub use tracer::CallTracer;
 pub use transaction::{BASE_GAS, EthereumError, EthereumTransaction};

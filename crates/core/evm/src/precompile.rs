@@ -6,7 +6,7 @@
 
 use crate::database::{Abort, Database};
 use crate::facade;
-use crate::{Fee, Host, Order, Transfer};
+use crate::{Host, Order, Paid, Transfer};
 use ILedger::ILedgerCalls as Call;
 use alloy_primitives::{Address as EvmAddress, Bytes, U256};
 use alloy_sol_types::{SolCall as _, SolError as _, SolInterface as _, SolValue as _, sol};
@@ -33,12 +33,20 @@ sol! {
             uint256 maxFee;
             string memo;
         }
+        struct Payment {
+            bool isPaid;
+            bool fromContract;
+            bool toContract;
+            bool toOtherBank;
+            uint256 fee;
+            address feeReceiver;
+        }
         function describe() view returns (string name, string symbol, uint8 decimals, uint256 supply);
         function balanceOf(address owner) view returns (uint256);
         function revocations(address owner) view returns (uint256);
         function checkPermit(address owner, address spender, address signer) view returns (bool isSigner);
         function pay(address spender, address from, address to, uint256 amount)
-            returns (bool isPaid, bool fromContract, bool toContract, uint256 fee, address feeReceiver);
+            returns (Payment);
         function isMirror() view returns (bool);
         function order(Request request) returns (bytes16 id);
         function release(address spender, address from, address to, uint256 amount, bytes16 id) returns (bool);
@@ -280,9 +288,15 @@ fn dispatch(
         }
         Call::pay(it) => {
             let paid = pay(database.0, transfer([it.spender, it.from, it.to], it.amount)?)?;
-            let Fee { amount, receiver } = paid.unwrap_or_default();
-            (paid.is_some(), from_contract, to_contract, amount.0, to_alloy(receiver))
-                .abi_encode_params()
+            let Paid { fee, fee_receiver, to_other_bank } = paid.unwrap_or_default();
+            ILedger::payCall::abi_encode_returns(&ILedger::Payment {
+                isPaid: paid.is_some(),
+                fromContract: from_contract,
+                toContract: to_contract,
+                toOtherBank: to_other_bank,
+                fee: U256::from(fee.0),
+                feeReceiver: to_alloy(fee_receiver),
+            })
         }
         Call::isMirror(_) => database.0.is_mirror(token).abi_encode(),
         Call::release(it) => {
@@ -312,9 +326,9 @@ fn dispatch(
     })
 }
 
-/// Pays, and returns the fee. Returns `None` for mirror money that goes to or from a contract,
-/// which the facade must move by an order.
-fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Fee>, ResultCode> {
+/// Pays. Returns `None` for mirror money that goes to or from a contract, which the facade must
+/// move by an order.
+fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Paid>, ResultCode> {
     let Transfer { token, from, to, amount, spender, from_contract, to_contract } = transfer;
     if from != to && amount > Amount::ZERO {
         let needs_order = (from_contract || to_contract) && host.is_mirror(token);
@@ -327,5 +341,5 @@ fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Fee>, ResultCod
     if amount > Amount::ZERO && amount > host.balance(token, from) {
         return Err(ResultCode::InsufficientFunds);
     }
-    Ok(Some(Fee::default()))
+    Ok(Some(Paid::default()))
 }

@@ -1,7 +1,7 @@
 //! Execution of creation code on an empty ledger.
 
 use alloy_primitives::hex;
-use kanjo_evm::{Environment, Fee, GasBudget, Host, Message, Order, Outcome, Transfer};
+use kanjo_evm::{Environment, GasBudget, Host, Message, Order, Outcome, Paid, Transfer};
 use kanjo_types::contract::ContractRules;
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::{Address, Amount, OrderId, ResultCode, TokenId};
@@ -50,7 +50,7 @@ impl Host for EmptyHost {
     fn release(&mut self, _: Transfer, _: OrderId) -> Result<(), ResultCode> {
         Err(ResultCode::UnknownToken)
     }
-    fn pay(&mut self, _: Transfer) -> Result<Fee, ResultCode> {
+    fn pay(&mut self, _: Transfer) -> Result<Paid, ResultCode> {
         Err(ResultCode::UnknownToken)
     }
     fn order(&mut self, _: Order) -> Result<OrderId, ResultCode> {

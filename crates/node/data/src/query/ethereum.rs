@@ -93,8 +93,11 @@ fn logs_of(
         Account::Reserved(_) | Account::Netting(_) | Account::Clearing => Address::LEDGER,
     };
     let postings = guaranteed(entry.postings().ok(), "a block that was read has valid entries");
-    let outside = postings.iter().filter(|it| !matches!(it.item, Some(Item::Contract(_))));
-    let derived = outside.map(|it| {
+    // A facade logs the movements in its own token, so not the issuance by the payee's bank.
+    let unlogged = postings.iter().filter(|it| {
+        !matches!(it.item, Some(Item::Contract(_))) || matches!(it.from, Account::Interbank { .. })
+    });
+    let derived = unlogged.map(|it| {
         (
             it.operation,
             (facade::transfer_log(it.token, holder(it.from), holder(it.to), it.amount), None),
@@ -103,24 +106,6 @@ fn logs_of(
     let mut logs: Vec<_> = derived.collect();
     for call in calls(entry) {
         logs.extend(call.logs.iter().map(|log| (call.operation, (log.clone(), Some(call.from)))));
-    }
-    // A facade logs a payment to another bank as a transfer of its own token, which the payee does
-    // not get. That becomes a redemption and an issuance, as for any payment between banks.
-    for it in postings.iter().filter(|it| matches!(it.item, Some(Item::Contract(_)))) {
-        let log = |from, to| facade::transfer_log(it.token, from, to, it.amount);
-        match (it.from, it.to) {
-            (Account::Interbank { .. }, to) => {
-                logs.push((it.operation, (log(Address::ZERO, holder(to)), None)));
-            }
-            (from, Account::Interbank { wallet, .. }) => {
-                let emitted = log(holder(from), address_of(wallet));
-                let mut of_call = logs.iter_mut().filter(|(at, _)| *at == it.operation);
-                if let Some((_, (found, _))) = of_call.find(|(_, (log, _))| *log == emitted) {
-                    *found = log(holder(from), Address::ZERO);
-                }
-            }
-            _ => {}
-        }
     }
     logs.sort_by_key(|(operation, _)| *operation);
     logs.into_iter().map(|(_, log)| log).collect()

@@ -11,10 +11,10 @@ use crate::transaction::money::{Delegate, Movement};
 use crate::transaction::write_set::Savepoint;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
-use kanjo_evm::{Fee, Host, Order, Privacy, Transfer, facade};
+use kanjo_evm::{Host, Order, Paid, Privacy, Transfer, facade};
 use kanjo_evm_abi::signature::address_of;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::journal::{Account, Item, PostingKind};
 use kanjo_types::record::{Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::binding::contract_user;
 use kanjo_types::zone::order::{OrderKind, Payee, ZoneOperation};
@@ -124,7 +124,7 @@ impl Host for LedgerHost<'_, '_> {
         self.tx.check_allowance(token, wallet, self.delegate(spender, owner))
     }
 
-    fn pay(&mut self, transfer: Transfer) -> Result<Fee, ResultCode> {
+    fn pay(&mut self, transfer: Transfer) -> Result<Paid, ResultCode> {
         let [delegate, caller] =
             [transfer.spender, self.caller].map(|it| self.delegate(it, transfer.from));
         self.tx.charge_work(OPERATION)?;
@@ -139,12 +139,15 @@ impl Host for LedgerHost<'_, '_> {
         let movement = Movement { delegate, caller, to_contract: transfer.to_contract, ..movement };
         let movement =
             if transfer.from_contract { tx.paid_by_contract(movement) } else { movement };
+        let earlier = tx.postings().len();
         let fee = tx.move_money(movement)?;
+        let mut postings = tx.postings().iter().skip(earlier);
+        let to_other_bank = postings.any(|it| matches!(it.to, Account::Interbank { .. }));
         let receiver = fee.receiver.filter(|_| fee.amount > Amount::ZERO);
-        Ok(receiver.map_or_else(Fee::default, |wallet| {
-            let receiver = current_address_of(tx, wallet);
-            Fee { amount: fee.amount, receiver: guaranteed(receiver, "a wallet receives the fee") }
-        }))
+        let fee_receiver = receiver.map_or(Address::ZERO, |wallet| {
+            guaranteed(current_address_of(tx, wallet), "a wallet receives the fee")
+        });
+        Ok(Paid { fee: fee.amount, fee_receiver, to_other_bank })
     }
 
     fn order(&mut self, order: Order) -> Result<OrderId, ResultCode> {
