@@ -8,6 +8,7 @@ import (
 	"log"
 	"math/big"
 	"os"
+	"strings"
 
 	ethereum "github.com/ethereum/go-ethereum"
 	"github.com/ethereum/go-ethereum/core/types"
@@ -63,6 +64,9 @@ func main() {
 		found := must(client.FilterLogs(ctx, filter))
 		check(len(found) == logs, "the logs are those of the receipts", number)
 	}
+	socket := must(ethclient.Dial(strings.Replace(os.Args[1], "http", "ws", 1)))
+	must(socket.SubscribeFilterLogs(ctx, ethereum.FilterQuery{}, make(chan types.Log))).Unsubscribe()
+	must(socket.SubscribeNewHead(ctx, make(chan *types.Header))).Unsubscribe()
 	if empty == 0 || signed == 0 {
 		log.Fatal("the ledger must have an empty block and an Ethereum transaction")
 	}

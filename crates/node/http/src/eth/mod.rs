@@ -78,7 +78,7 @@ impl<'a> Call<'a> {
         let text = self.params.map_or("[]", RawValue::get);
         let mut list: Vec<Value> = serde_json::from_str(text).map_err(RpcError::invalid_params)?;
         if list.iter().skip(count).any(|extra| !extra.is_null()) {
-            let why = format!("this method takes at most {count} parameters, and no overrides");
+            let why = format!("this method takes at most {count} parameters");
             return Err(RpcError::invalid_params(why));
         }
         list.resize(count, Value::Null);

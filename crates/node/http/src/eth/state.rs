@@ -19,6 +19,7 @@ use kanjo_types::contract::INPUT_BYTES_MAX;
 use kanjo_types::stored::Location;
 use kanjo_types::{Address, ResultCode};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
@@ -55,6 +56,14 @@ pub(super) fn code(state: &State, address: Address) -> Value {
 
 pub(super) fn nonce(state: &State, address: Address) -> Value {
     json!(U64::from(state.nonce(address)))
+}
+
+/// Parses the parameters of `eth_call` and `eth_estimateGas`.
+fn call_params(call: &Call<'_>) -> RpcResult<(CallRequest, Option<BlockId>)> {
+    match call.params::<(_, _, Option<IgnoredAny>, Option<IgnoredAny>)>(4)? {
+        (request, id, None, None) => Ok((request, id)),
+        _ => Err(RpcError::invalid_params("overrides of the state or the block are not supported")),
+    }
 }
 
 impl Rpc<'_> {
@@ -140,7 +149,7 @@ impl Rpc<'_> {
     }
 
     pub(super) async fn call(&self, call: &Call<'_>) -> RpcResult {
-        let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
+        let (request, id) = call_params(call)?;
         let message = self.message(request)?;
         let customer = self.customer.clone();
         let simulate = move |state: &State, block| {
@@ -158,7 +167,7 @@ impl Rpc<'_> {
     /// Returns a gas limit with which the call does the same in the next block as with the highest.
     /// Gas is free, so a margin is better than a search for the least.
     pub(super) async fn estimate_gas(&self, call: &Call<'_>) -> RpcResult {
-        let (request, id): (CallRequest, Option<BlockId>) = call.params(2)?;
+        let (request, id) = call_params(call)?;
         let message = self.message(request)?;
         let customer = self.customer.clone();
         let highest = message.gas_limit.unwrap_or(u64::MAX).min(self.rules.gas_limit);

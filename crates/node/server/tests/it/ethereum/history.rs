@@ -184,3 +184,21 @@ fn an_estimate_covers_what_a_call_does_only_in_a_later_second() {
     let gas = rpc.get("eth_estimateGas", json!([{ "data": code }, block["number"]]));
     assert!(number(&gas) > 53_000 + 3 * 22_100, "{gas}");
 }
+
+#[test]
+fn parameters_that_cannot_be_obeyed_are_refused() {
+    let bank = Bank::of(new_ledger());
+    let rpc = bank.staff();
+    rpc.get("eth_feeHistory", json!(["0x1", "latest", [0, 50, 100]]));
+    for percentiles in [json!([50, 10]), json!([-1]), json!([101])] {
+        rpc.assert_refused("eth_feeHistory", json!(["0x1", "latest", percentiles]), "must ascend");
+    }
+    let reversed = json!([{ "fromBlock": "0x2", "toBlock": "0x1" }]);
+    rpc.assert_refused("eth_newFilter", reversed, "fromBlock is after toBlock");
+    let call = call_of(YEN, balance_of(bank.address(1)));
+    for method in ["eth_call", "eth_estimateGas"] {
+        rpc.get(method, json!([call, "latest", null, null]));
+        rpc.assert_refused(method, json!([call, "latest", {}]), "overrides");
+        rpc.assert_refused(method, json!([call, "latest", null, {}]), "overrides");
+    }
+}
