@@ -154,6 +154,10 @@ fn a_key_for_a_cluster_has_no_rights_on_another_ledger_in_its_directory() {
     let has_shop =
         |data| shell.run(&format!("api-key list --data {data}")).to_string().contains("shop");
     assert_eq!(["a", "c", "other"].map(has_shop), [true, true, false]);
+
+    // A member that was left out would still accept the key.
+    std::fs::write(shell.path("c/genesis.json"), "damaged").unwrap();
+    shell.fails("api-key revoke shop --data .", "c/genesis.json");
 }
 
 #[test]

@@ -84,8 +84,11 @@ pub fn is_service(dir: &Path) -> bool {
     settings.iter().any(|file| dir.join(file).exists())
 }
 
-/// Returns the chain id of the node or cluster in `dir`, if it has one.
-fn chain_of(dir: &Path) -> CliResult<Option<String>> {
+/// Returns the chain id of the node or cluster in `dir`, in hexadecimal. A gateway has none.
+///
+/// # Errors
+/// Fails if the file that holds it cannot be read.
+pub fn chain_of(dir: &Path) -> CliResult<Option<String>> {
     let (genesis, chain) = (dir.join("genesis.json"), chain_file(dir));
     if genesis.exists() {
         return Ok(Some(read_genesis(&genesis)?.chain_id().to_string()));
@@ -106,15 +109,15 @@ pub fn server_dirs(dir: &Path) -> CliResult<Vec<PathBuf>> {
     let inside = entries.filter_map(Result::ok).map(|entry| entry.path());
     // A credential for the ledger must not gain rights at a service or another ledger.
     let inside: BTreeSet<PathBuf> = inside.filter(|it| has_auth(it) && !is_service(it)).collect();
+    let own = if inside.is_empty() { None } else { chain_of(dir)? };
     let mut dirs = vec![dir.to_owned()];
     for inner in inside {
-        // A gateway has no genesis, and one that cannot be read is from another build.
-        let is_own = match chain_of(&inner) {
-            Ok(None) => true,
-            Ok(Some(chain)) => chain_of(dir)?.is_none_or(|own| own == chain),
-            Err(_) => false,
-        };
-        dirs.extend(is_own.then_some(inner));
+        // Skipping a member whose genesis is damaged would leave a revoked credential valid there.
+        let hint = format!("repair {}, or move it out of {}", inner.display(), dir.display());
+        let chain = chain_of(&inner).map_err(|error| error.hint(hint))?;
+        if own.as_ref().zip(chain).is_none_or(|(own, chain)| *own == chain) {
+            dirs.push(inner);
+        }
     }
     Ok(dirs)
 }

@@ -7,7 +7,7 @@ use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::credentials::{Files, server_dirs};
+use kanjo_cli_kit::credentials::{Files, chain_of, server_dirs};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::chain_file;
 use kanjo_cli_kit::output::text::{bold, dim};
@@ -88,9 +88,8 @@ pub fn operator_key(dir: &Path) -> PathBuf {
 
 /// Fails unless `dir` has the credentials of the ledger `chain`.
 pub(super) fn check_chain(dir: &Path, chain: ChainId) -> CliResult {
-    let path = chain_file(dir);
-    let found = std::fs::read_to_string(&path).map_err(|error| CliError::file(&path, error))?;
-    if found.trim() != chain.to_string() {
+    let found = chain_of(dir)?.ok_or_else(|| CliError::file(&chain_file(dir), "not found"))?;
+    if found != chain.to_string() {
         let what = format!("{} belongs to another ledger than the node", dir.display());
         return Err(CliError::new("wrong_chain", what).hint("check --node and --new"));
     }
