@@ -432,6 +432,16 @@ impl Statement {
     /// follows, the last row has the kind `carried_forward` and the next cursor as its `item`.
     #[must_use]
     pub fn to_csv(&self, zone: &TimeZone) -> Vec<u8> {
+        self.to_csv_with_kinds(zone, &Vec::from_iter(self.entries.iter().map(|it| it.kind.name())))
+    }
+
+    /// Works like [`Self::to_csv`], with the caller's name for the kind of each booked entry.
+    ///
+    /// # Panics
+    /// Panics unless there is one name for each of [`Self::entries`].
+    #[must_use]
+    pub fn to_csv_with_kinds(&self, zone: &TimeZone, kinds: &[&str]) -> Vec<u8> {
+        assert_eq!(kinds.len(), self.entries.len(), "each entry has a kind");
         let summary = |date: Option<&str>, kind: &str, item: &str, amounts: &[String; 3]| {
             let [booked, reserved, available] = amounts.each_ref().map(String::as_str);
             let cell = |column| match column {
@@ -456,19 +466,19 @@ impl Statement {
             Some(cursor) => summary(None, "carried_forward", cursor, &closing),
             None => summary(self.to.as_deref(), "closing", "", &closing),
         };
-        let entries = self.entries.iter().map(|entry| csv_row(entry, zone));
+        let entries = self.entries.iter().zip(kinds).map(|(it, kind)| csv_row(it, kind, zone));
         spreadsheet::to_csv(CSV_COLUMNS, [first].into_iter().chain(entries).chain([last])).into()
     }
 }
 
-fn csv_row(entry: &JournalEntry, zone: &TimeZone) -> [String; CSV_COLUMNS.len()] {
+fn csv_row(entry: &JournalEntry, kind: &str, zone: &TimeZone) -> [String; CSV_COLUMNS.len()] {
     let amount = |side| (entry.direction == side).then(|| entry.amount.to_decimal(entry.decimals));
     let text = |text: Option<&String>| text.map(|text| spreadsheet::escape(text));
     let (time, label) = (zoned(entry.time_ms, zone), entry.label.as_ref());
     [
         Some(entry.value_date.clone()),
         Some(format!("{:.3}", time.timestamp().display_with_offset(time.offset()))),
-        Some(entry.kind.name().to_owned()),
+        Some(kind.to_owned()),
         Some(entry.account.name().to_owned()),
         amount(Side::Debit),
         amount(Side::Credit),

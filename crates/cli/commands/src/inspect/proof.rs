@@ -83,6 +83,7 @@ pub enum ProofCommand {
     #[command(after_help = "Example:\n  kanjo proof tx 9f3c… --out receipt.proof")]
     Tx {
         /// Transaction id.
+        #[arg(value_parser = transaction_id)]
         id: TransactionId,
         /// Where the proof is written.
         #[command(flatten)]
@@ -152,6 +153,14 @@ pub enum ProofCommand {
     },
     /// Verify a proof offline, trusting only the genesis file.
     Check(CheckArgs),
+}
+
+/// Parses a transaction id, and tells whoever gives an Ethereum hash where to find the id.
+fn transaction_id(text: &str) -> Result<TransactionId, Box<dyn std::error::Error + Send + Sync>> {
+    if text.starts_with("0x") {
+        return Err("this is an Ethereum hash; its receipt has the id in kanjoTransaction".into());
+    }
+    Ok(text.parse()?)
 }
 
 /// Options of `kanjo proof check`.

@@ -28,7 +28,7 @@ use utoipa::{IntoParams, ToSchema};
 enum Format {
     /// JSON.
     Json,
-    /// CSV, as a node writes it.
+    /// CSV, with the columns that a node writes.
     Csv,
 }
 
@@ -156,16 +156,17 @@ pub(super) struct Outcome {
     time_ms: u64,
 }
 
+fn kind_of(manager: &Manager, entry: &JournalEntry) -> Result<MovementKind> {
+    let sides = match entry.direction {
+        Side::Debit => [entry.wallet, entry.counterparty_wallet()],
+        Side::Credit => [entry.counterparty_wallet(), entry.wallet],
+    };
+    manager.kind_of(entry.kind, sides, &entry.reference, entry.item.is_some())
+}
+
 fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<Statement> {
     let decimal = |amount| Decimal::new(amount, statement.decimals);
     let signed = |amount| SignedDecimal::new(amount, statement.decimals);
-    let kind = |it: &JournalEntry| {
-        let sides = match it.direction {
-            Side::Debit => [it.wallet, it.counterparty_wallet()],
-            Side::Credit => [it.counterparty_wallet(), it.wallet],
-        };
-        manager.kind_of(it.kind, sides, &it.reference, it.item.is_some())
-    };
     let entry = |kind, entry: JournalEntry| Entry {
         value_date: entry.value_date,
         time_ms: entry.time_ms,
@@ -186,7 +187,7 @@ fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<State
         transaction_id: entry.transaction_id,
     };
     let entries = |all: Vec<JournalEntry>| -> Result<Vec<Entry>> {
-        all.into_iter().map(|it| Ok(entry(kind(&it)?, it))).collect()
+        all.into_iter().map(|it| Ok(entry(kind_of(manager, &it)?, it))).collect()
     };
     Ok(Statement {
         opening_booked: signed(statement.opening_booked),
@@ -235,7 +236,9 @@ pub(super) async fn statement(
         let Some(Format::Csv) = format else {
             return Ok(Json(in_decimals(manager, page)?).into_response());
         };
-        let csv = page.to_csv(&page.zone().map_err(invalid)?);
+        let kinds = page.entries.iter().map(|it| kind_of(manager, it).map(MovementKind::name));
+        let kinds = kinds.collect::<Result<Vec<_>>>()?;
+        let csv = page.to_csv_with_kinds(&page.zone().map_err(invalid)?, &kinds);
         Ok(([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], csv).into_response())
     })
     .await

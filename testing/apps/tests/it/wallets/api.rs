@@ -49,6 +49,8 @@ fn what_was_posted_can_be_read_back() {
         &json!({ "opening_booked": "0", "total_credits": "1251", "closing_booked": "0" }),
     );
     assert!(app.get("customers/shop/statement?token=JPY&format=csv").text.contains("order-1"));
+    let csv = app.get("customers/alice/statement?token=JPY&format=csv").text;
+    assert!(csv.contains(",top_up,") && csv.contains(",withdrawal,"), "{csv}");
     app.post("customers/shop/close", "", json!({})).is(422, "wallet_not_empty");
     let alice = app.post("customers/alice/close", "", json!({})).id();
     assert_includes(
