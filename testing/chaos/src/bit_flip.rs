@@ -7,10 +7,6 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-/// The segments of the Raft log that the scrubber reads within a minute, or at once after a start.
-/// In a longer log it would reach a later segment, or a certificate, only after many minutes.
-const SEGMENTS_IN_REACH: usize = 16;
-
 /// A bit that was flipped.
 pub(crate) struct Flip {
     pub path: PathBuf,
@@ -21,8 +17,14 @@ pub(crate) struct Flip {
 }
 
 /// Flips one bit in a written sector of the Raft log or the certificates in `dir`, as the process
-/// `pid` sees that directory.
-pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<Flip> {
+/// `pid` sees that directory. In a log of more than `segments_max` segments, the bit is in one of
+/// the first of them.
+pub(crate) fn flip(
+    pid: u32,
+    dir: &Path,
+    segments_max: usize,
+    rng: &mut SeededRng,
+) -> io::Result<Flip> {
     // The directory may exist only in the member's mount namespace.
     let dir = PathBuf::from(format!("/proc/{pid}/root{}", std::path::absolute(dir)?.display()));
     let mut entries = RealDisk.list(&dir.join("log"))?;
@@ -36,8 +38,8 @@ pub(crate) fn flip(pid: u32, dir: &Path, rng: &mut SeededRng) -> io::Result<Flip
         entries.remove(0);
         certificates.retain(|it| Some(it) >= entries.first());
     }
-    let needs_restart = entries.len() > SEGMENTS_IN_REACH;
-    entries.truncate(SEGMENTS_IN_REACH);
+    let needs_restart = entries.len() > segments_max;
+    entries.truncate(segments_max);
     let is_entry = rng.below(2) == 0 || certificates.is_empty() || needs_restart;
     let (log, names) = if is_entry { ("log", entries) } else { ("certificates", certificates) };
     let name = names.get(rng.below(names.len().max(1) as u64) as usize);

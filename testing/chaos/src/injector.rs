@@ -37,6 +37,10 @@ pub struct Injector {
     pub log: Box<dyn Fn(&str)>,
     /// Number of flipped bits that a member has repaired.
     pub repairs: u64,
+    /// The length of the Raft log, in segments, above which a bit is flipped only in that many of
+    /// its first segments, and the member restarts. The scrubber reads those first, and needs many
+    /// minutes for a long log. By default any segment or certificate can be damaged.
+    pub flipped_segments_max: usize,
     pub(crate) violations: Violations,
     /// Number of full disks that the node reported in its status.
     pub(crate) storage_full_reported: u64,
@@ -65,6 +69,7 @@ impl Injector {
             rng: SeededRng::new(seed),
             log: Box::new(|_| {}),
             repairs: 0,
+            flipped_segments_max: usize::MAX,
             violations: Violations::default(),
             storage_full_reported: 0,
             hold_max,
@@ -197,7 +202,8 @@ impl Injector {
         let pid = member.sentinel.as_ref().map_or(0, |sentinel| sentinel.id());
         let files = std::fs::read_dir(member.dir.join("log")).map_or(0, Iterator::count);
         let timeout = REPAIRED_WITHIN + SCRUB_TIME_PER_FILE * files.try_into().unwrap_or(0);
-        let mut flip = || crate::bit_flip::flip(pid, &member.dir, &mut self.rng);
+        let segments_max = self.flipped_segments_max;
+        let mut flip = || crate::bit_flip::flip(pid, &member.dir, segments_max, &mut self.rng);
         // The member may prune the segment that was chosen.
         let Flip { path, file, needs_restart } = match flip().or_else(|_| flip()) {
             Ok(flipped) => flipped,

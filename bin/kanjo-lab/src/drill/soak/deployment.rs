@@ -75,6 +75,8 @@ const MEMBERS: [&str; 3] = ["node-1", "node-2", "node-3"];
 const RELAYER: &str = "relayer";
 /// The longest time for which a fault is held.
 const HOLD_MAX: Duration = Duration::from_secs(8);
+/// The segments of the Raft log that the scrubber reads within a minute, or at once after a start.
+const FLIPPED_SEGMENTS_MAX: usize = 16;
 const POINTS_CODE: &str = include_str!("../../../../../contracts/artifacts/SampleToken.hex");
 
 /// What the clients know: addresses, keys and the model.
@@ -253,7 +255,8 @@ impl Deployment {
         let mut cluster = create_cluster(args, dir, &binaries, &home, &sql_ports)?;
         let apis: Vec<String> = cluster.members().map(|it| it.api().to_owned()).collect();
         let (genesis, auth) = (cluster.genesis.clone(), cluster.auth.clone());
-        let injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
+        let mut injector = Injector::start(cluster, args.seed, HOLD_MAX)?;
+        injector.flipped_segments_max = FLIPPED_SEGMENTS_MAX;
         let retail = plan("Kanjo soak retail zone", &home)?.create(&dir.join(RETAIL))?;
         let retail_address = format!("127.0.0.1:{}", free_port());
         let retries = Arc::new(Retries::new(OUTCOME_TIMEOUT, BACKOFF));

@@ -147,8 +147,7 @@ impl Deployment {
 
     /// Gives the application its API key for `month`, which expires during the second month after.
     pub fn renew_api_key(&self, world: &World, month: usize) -> CliResult {
-        let (data, file) =
-            (path(&self.dir, MANAGER), path(&self.dir, &format!("shop-{month}.key")));
+        let (data, file) = (path(&self.dir, MANAGER), self.key_file(&format!("shop-{month}")));
         let create = format!("api-key create shop@{month} --scope submit,fund --expires 45d");
         self.run_with(&create, &["--data", &data, "--out", &file])?;
         *lock(&world.issuer.api_key) = self.api_key(month)?;
@@ -157,8 +156,9 @@ impl Deployment {
 
     /// Returns the application's API key for `month`.
     pub fn api_key(&self, month: usize) -> CliResult<String> {
-        let file = self.dir.join(format!("shop-{month}.key"));
-        let key = std::fs::read_to_string(&file).map_err(|error| CliError::file(&file, error))?;
+        let file = self.key_file(&format!("shop-{month}"));
+        let file = std::path::Path::new(&file);
+        let key = std::fs::read_to_string(file).map_err(|error| CliError::file(file, error))?;
         Ok(key.trim().to_owned())
     }
 }
