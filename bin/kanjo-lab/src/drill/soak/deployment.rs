@@ -298,13 +298,14 @@ impl Deployment {
         world.roster = this.start_terminals(&world)?;
         fund_netting(&world)?;
         issuer::set_up(&mut this, &mut world, args.customers())?;
-        workloads::create_tables(&world)?;
         let spammer = world.spammer()?;
         let limit = Some(SPAMMER_LOG_BYTES);
         let quota = Operation::SetQuota { user: spammer.user, resource: Resource::LogBytes, limit };
         let mut operations = Vec::new();
         world.open_account(spammer.key.public(), &mut operations);
         world.financial.execute(world.operator.draft(operations.into_iter().chain([quota])))?;
+        // This comes last, because it waits until the SQL servers and the mirror have caught up.
+        workloads::create_tables(&world)?;
         Ok((this, world))
     }
 
