@@ -87,6 +87,12 @@ pub trait Host {
         spender: Address,
     ) -> Result<(), ResultCode>;
 
+    /// Checks that no freeze stops money that goes to an address.
+    ///
+    /// # Errors
+    /// The freeze that does.
+    fn check_incoming(&self, token: TokenId, payee: Address) -> Result<(), ResultCode>;
+
     /// Pays under the token's rules.
     ///
     /// # Errors

@@ -337,7 +337,11 @@ fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Paid>, ResultCo
     // ERC-20 permits transfers that move no money, and the ledger does not. They still emit an
     // event, which a frozen holder must not. Anyone can send zero in another's name, and must not
     // learn by it who is frozen.
-    host.check_allowance(token, if amount > Amount::ZERO { from } else { spender }, spender)?;
+    let actor = if amount > Amount::ZERO { from } else { spender };
+    host.check_allowance(token, actor, spender)?;
+    if to == actor {
+        host.check_incoming(token, to)?;
+    }
     if amount > Amount::ZERO && amount > host.balance(token, from) {
         return Err(ResultCode::InsufficientFunds);
     }

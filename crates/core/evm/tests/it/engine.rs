@@ -50,6 +50,9 @@ impl Host for EmptyHost {
     fn release(&mut self, _: Transfer, _: OrderId) -> Result<(), ResultCode> {
         Err(ResultCode::UnknownToken)
     }
+    fn check_incoming(&self, _: TokenId, _: Address) -> Result<(), ResultCode> {
+        Err(ResultCode::UnknownToken)
+    }
     fn pay(&mut self, _: Transfer) -> Result<Paid, ResultCode> {
         Err(ResultCode::UnknownToken)
     }

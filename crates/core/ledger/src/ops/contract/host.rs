@@ -124,6 +124,10 @@ impl Host for LedgerHost<'_, '_> {
         self.tx.check_allowance(token, wallet, self.delegate(spender, owner))
     }
 
+    fn check_incoming(&self, token: TokenId, payee: Address) -> OperationResult {
+        wallet_at_address(self.tx, payee).map_or(Ok(()), |it| self.tx.check_incoming(token, it))
+    }
+
     fn pay(&mut self, transfer: Transfer) -> Result<Paid, ResultCode> {
         let [delegate, caller] =
             [transfer.spender, self.caller].map(|it| self.delegate(it, transfer.from));

@@ -87,6 +87,16 @@ impl Transaction<'_> {
         })
     }
 
+    /// Checks that no freeze stops money that enters a wallet.
+    pub(crate) fn check_incoming(&self, token: TokenId, wallet: WalletId) -> OperationResult {
+        self.check_freezes(token, None, Some(wallet), [None, None]).map_err(|code| match code {
+            ResultCode::TargetFrozen => {
+                self.disclosed(code, token, Some(self.owner_of_actor(wallet)))
+            }
+            _ => code,
+        })
+    }
+
     /// Checks that no freeze of the whole token stops money that leaves or enters a wallet.
     pub(super) fn check_token_freeze(
         &self,

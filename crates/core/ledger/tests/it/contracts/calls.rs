@@ -108,6 +108,12 @@ fn a_frozen_holder_emits_no_transfer_of_nothing_or_to_itself() {
     let (from, to, value) = (to_alloy(alice), to_alloy(bob), U256::ZERO);
     let probe = IKanjoToken::transferFromCall { from, to, value }.abi_encode();
     assert_eq!(outcome(&state.call("bob", FACADE, probe)), "ok", "the freeze stays private");
+
+    state.line("| | bank | unfreezes wallet alice in JPY | ok |");
+    state.line("| | bank | freezes wallet alice in JPY incoming | ok |");
+    assert_eq!(outcomes(&mut state), ["target_frozen", "target_frozen", "ok"]);
+    let probe = transfer_input(alice, 0);
+    assert_eq!(outcome(&state.call("bob", FACADE, probe)), "ok", "the freeze stays private");
 }
 
 #[test]
