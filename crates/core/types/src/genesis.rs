@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Until the first tagged release, formats and rules change in place, and each such change raises
 /// this number. Every data directory, backup and proof belongs to a genesis, so the data of an
 /// earlier build is refused before anything can mistake it for damage.
-pub const GENESIS_VERSION: u8 = 7;
+pub const GENESIS_VERSION: u8 = 8;
 
 /// A ledger has another genesis version than [`GENESIS_VERSION`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

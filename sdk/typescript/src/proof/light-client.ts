@@ -15,7 +15,7 @@ import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedH
 import { checkCreation, ensure } from "./rows.js";
 
 /** The version of the genesis of the ledgers that this SDK can use. */
-export const GENESIS_VERSION = 7;
+export const GENESIS_VERSION = 8;
 
 /** A header whose certificate has been verified. */
 export interface VerifiedHeader {

@@ -12,7 +12,7 @@ use std::process::Command;
 /// The digest of each release's files. That of a tagged release never changes. Before the first
 /// tag, whoever regenerates fixtures because the old ones fail must raise `GENESIS_VERSION` too.
 const PINS: &[(&str, &str)] =
-    &[("0.1.0", "c79fca2064f82e5b930bcce4f954ed546ae0f2bb129fb7efaf3465c3e3bdb6b5")];
+    &[("0.1.0", "af51f072b705a5c6e6ea198b778952fcb8c0256d10949cede500c23e2b668195")];
 
 fn hash_tree(dir: &Path) -> String {
     let mut listing = String::new();

@@ -16,7 +16,7 @@ from ._merkle import require
 from ._rows import ZERO, check_version, header_hash
 
 #: The version of the genesis of the ledgers that this SDK can use.
-GENESIS_VERSION = 7
+GENESIS_VERSION = 8
 #: The voter number of the first governor's first key.
 _GOVERNOR_KEY_FIRST = 0x8000
 

@@ -17,7 +17,7 @@ import org.kanjo.types.*;
  */
 public final class ProofVerifier {
   /** The version of the genesis of the ledgers that this SDK can use. */
-  public static final int GENESIS_VERSION = 7;
+  public static final int GENESIS_VERSION = 8;
 
   private static final int FILE_VERSION = 2;
   private static final int FILE_BYTES_MAX = 64 << 20;
