@@ -54,13 +54,14 @@ contract LocalLedger {
         return abi.decode(_ask(msg.data), (bool));
     }
 
+    /// @dev Returns the fields of `ILedger.Payment` in TokenFacade.sol.
     function pay(address, address from, address to, uint256 amount)
         external
-        returns (bool, bool, bool, uint256, address)
+        returns (bool, bool, bool, bool, uint256, address)
     {
         _changes[msg.sender][from] -= int256(amount);
         _changes[msg.sender][to] += int256(amount);
-        return (true, from.code.length != 0, to.code.length != 0, 0, address(0));
+        return (true, from.code.length != 0, to.code.length != 0, false, 0, address(0));
     }
 
     /// @dev Calls the token that is calling, on the real ledger.

@@ -8,6 +8,7 @@ import {IKanjoToken, OrderStatus} from "./IKanjoToken.sol";
 
 /// @title The ledger precompile, as spec/format-contracts.md specifies it
 /// @dev Every function returns data, so Solidity does not demand code at its address.
+/// `LocalLedger` in KanjoScript.sol implements a part of it, and must change with it.
 interface ILedger {
     enum OrderKind {
         Payment,
