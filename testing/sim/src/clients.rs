@@ -85,6 +85,20 @@ impl Clients {
         transaction: &SignedTransaction,
         rng: &SimRng,
     ) -> Option<Outcome> {
+        self.submit(transaction, rng, true).await
+    }
+
+    /// Works like [`Self::send`], but always retries a transaction that no leader has accepted.
+    pub(crate) async fn send_until_accepted(&self, transaction: &SignedTransaction, rng: &SimRng) {
+        self.submit(transaction, rng, false).await;
+    }
+
+    async fn submit(
+        &self,
+        transaction: &SignedTransaction,
+        rng: &SimRng,
+        may_give_up: bool,
+    ) -> Option<Outcome> {
         let (id, raw) = (transaction.body.id(), Bytes::from(codec::to_bytes(transaction)));
         let sim = &self.sim;
         self.sent.fetch_add(1, Ordering::Relaxed);
@@ -113,7 +127,9 @@ impl Clients {
                     sleep(rng.micros(2_000, 40_000)).await;
                 }
                 // Some clients retry. The others rely on the refusal being final.
-                GatewayResult::NotAccepted(_) if attempt > 0 || rng.below(2) == 0 => {
+                GatewayResult::NotAccepted(_)
+                    if attempt > 0 || rng.below(2) == 0 || !may_give_up =>
+                {
                     sleep(rng.micros(2_000, 40_000)).await;
                 }
                 GatewayResult::NotAccepted(refusal) => {

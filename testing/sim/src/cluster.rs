@@ -435,7 +435,7 @@ impl Cluster {
         let rng = self.rng.fork();
         spawn(async move {
             if let Some(signed) = signed {
-                clients.send(&signed, &rng).await;
+                clients.send_until_accepted(&signed, &rng).await;
             }
         });
     }
