@@ -1,16 +1,18 @@
-//! Test support shared by several crates: the workspace's binaries, free ports, a PostgreSQL
-//! server and a TPM simulator.
+//! Test support shared by several crates: the workspace's binaries, free ports, copies of
+//! directories, a PostgreSQL server and a TPM simulator.
 //!
 //! # Invariants
 //! - Everything listens on loopback and ends with the test.
 #![forbid(unsafe_code)]
 
 pub mod binaries;
+mod files;
 pub mod netns;
 pub mod postgres;
 pub mod softhsm;
 mod swtpm;
 
+pub use files::{copy_dir, damage_files};
 pub use swtpm::Swtpm;
 
 use std::net::{Ipv4Addr, TcpListener};
@@ -34,20 +36,4 @@ pub fn free_port() -> u16 {
     let ports = 30_000..32_768;
     let offset = std::process::id() as usize % ports.len();
     ports.clone().skip(offset).chain(ports).find_map(reserve).expect("a free port")
-}
-
-/// Changes a byte in every block of the files in `dir`, in place, so that a process which has them
-/// open sees it. It skips the files that disappear meanwhile.
-pub fn damage_files(dir: &std::path::Path) {
-    use std::io::Read as _;
-    use std::os::unix::fs::FileExt as _;
-    let damage = |entry: std::fs::DirEntry| {
-        let mut file = std::fs::File::options().read(true).write(true).open(entry.path())?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
-        // Unlike a flip, a second call does not undo this.
-        bytes.iter_mut().step_by(32).for_each(|byte| *byte = byte.wrapping_add(1));
-        file.write_all_at(&bytes, 0)
-    };
-    std::fs::read_dir(dir).into_iter().flatten().flatten().for_each(|entry| drop(damage(entry)));
 }

@@ -2,6 +2,7 @@
 
 use crate::common::{certificate, chain, hash, vote};
 use kanjo_integrity::{Refusal, RemoteSigner, RemoteSignerConfig, Signer, SignerError};
+use kanjo_testing::copy_dir;
 use kanjo_transport::keys::TransportKey;
 use serde_json::Value;
 use std::fs;
@@ -114,16 +115,6 @@ impl Drop for Process {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
-    }
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        if entry.file_type().unwrap().is_file() {
-            fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
-        }
     }
 }
 

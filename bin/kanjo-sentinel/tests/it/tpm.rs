@@ -11,7 +11,7 @@ use kanjo_integrity::signing::NodeIdentity;
 use kanjo_integrity::tpm::command;
 use kanjo_integrity::tpm::{Address, Quote, QuoteError, Tpm, TpmError, verify_quote};
 use kanjo_store::slots::SlotError;
-use kanjo_testing::Swtpm;
+use kanjo_testing::{Swtpm, copy_dir};
 use std::fs;
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -170,14 +170,6 @@ fn open(dir: &Path, tpm: Option<&str>) -> Result<OpenSentinel, DirectoryError> {
             }
             other => return other,
         }
-    }
-}
-
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
     }
 }
 

@@ -392,7 +392,7 @@ fn an_old_copy_of_the_journal_moves_no_money_until_a_new_journal_begins() {
     };
     issue(&rig, "first", 10);
     let [journal, copy, lost] = ["link/journal", "copy", "lost"].map(|name| rig.path(name));
-    assert!(Command::new("cp").arg("-a").args([&journal, &copy]).status().unwrap().success());
+    kanjo_testing::copy_dir(&journal, &copy);
     issue(&rig, "second", 500);
     rig.kill(Part::Link);
     std::fs::rename(&journal, lost).unwrap();

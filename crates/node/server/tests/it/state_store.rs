@@ -18,7 +18,7 @@ use kanjo_node::{Config, RunningNode, StopReason};
 use kanjo_store::disk::RealDisk;
 use kanjo_store::log::{BlockLog, LogOptions};
 use kanjo_store::state::stored_height;
-use kanjo_testing::damage_files;
+use kanjo_testing::{copy_dir, damage_files};
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::record::RowKey;
@@ -41,15 +41,6 @@ fn metric(node: &RunningNode, name: &str) -> u64 {
 
 fn wait_flushed(node: &RunningNode) {
     wait_until("all is flushed", || metric(node, "flushed_height") == node.height());
-}
-
-/// Copies what is left of a directory that a running node changes.
-fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).into_iter().flatten().flatten() {
-        let (from, to) = (entry.path(), to.join(entry.file_name()));
-        if from.is_dir() { copy_dir(&from, &to) } else { drop(fs::copy(from, to)) }
-    }
 }
 
 /// Returns transactions that write many kinds of rows, and the paths that read those.
@@ -131,7 +122,7 @@ fn a_node_without_a_cache_answers_like_one_that_holds_everything() {
     assert!(metric(&node, "state_reads_total") > 10 * metric(&cached, "state_reads_total"));
     assert_eq!(metric(&cached, "state_flushes_total"), 0);
 
-    // The copy's store is older than its log, and may have been caught in a flush.
+    // The copy's store is older than its log.
     copy_dir(&ledger.log_dir(), &copy.join("log"));
     for file in ["genesis.json", "vote.key"] {
         fs::copy(ledger.data().join(file), copy.join(file)).unwrap();

@@ -1,13 +1,13 @@
 //! Payments between the customers of banks that settle in a confidential netting.
 
 use crate::banks::NAMES;
-use crate::recovery::copy_dir;
 use crate::rounds::{EUR, Network, done, on_ledger, until};
 use kanjo_client::TransactionBuilder;
 use kanjo_client::api::{SubmitOutcome, TokenRef};
 use kanjo_terminal::config::secret;
 use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::service::RunningTerminal;
+use kanjo_testing::copy_dir;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::transaction::CreateToken;
 use kanjo_types::{Amount, Operation, ResultCode, TokenId};

@@ -7,21 +7,9 @@ use kanjo_terminal::config::secret;
 use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::ledger::LedgerClient;
 use kanjo_terminal::state_machine::BalanceChange;
+use kanjo_testing::copy_dir;
 use std::fs;
-use std::path::Path;
 use std::sync::Arc;
-
-pub fn copy_dir(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("created");
-    for entry in fs::read_dir(from).expect("listed") {
-        let entry = entry.expect("listed");
-        if entry.path().is_dir() {
-            copy_dir(&entry.path(), &to.join(entry.file_name()));
-        } else {
-            fs::copy(entry.path(), to.join(entry.file_name())).expect("copied");
-        }
-    }
-}
 
 fn amounts(banks: &Banks, name: &str) -> Vec<(u64, Option<u64>)> {
     let mut all: Vec<_> = banks.list(name).iter().map(|it| (it.amount, it.settled_in)).collect();

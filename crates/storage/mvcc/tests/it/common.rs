@@ -18,17 +18,6 @@ pub fn written(rows: impl IntoIterator<Item = (Table, RowKey, Version)>) -> Chan
     Changes { rows: rows.into_iter().collect(), ..Changes::default() }
 }
 
-/// Copies a store's directory, as a crash would leave it.
-pub fn copy_directory(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        match entry.path().is_dir() {
-            true => copy_directory(&entry.path(), &to.join(entry.file_name())),
-            false => drop(std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
-        }
-    }
-}
-
 /// Returns the sizes and paths of all files below a directory, the largest last.
 pub fn files(directory: &Path) -> Vec<(u64, std::path::PathBuf)> {
     let mut found = Vec::new();

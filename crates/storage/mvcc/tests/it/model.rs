@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // Allowed in tests.
 
-use crate::common::{copy_directory, files, open, small_buffer, written};
+use crate::common::{files, open, small_buffer, written};
 use kanjo_mvcc::{
     Changes, Content, Limits, MvccStore, ScanOptions, Snapshot, SnapshotError, StoreError, Version,
 };
@@ -201,7 +201,7 @@ fn a_crash_leaves_the_rows_and_the_cursor_of_the_last_flush() {
     store.apply(1, block(1, 0..4, 8)).unwrap();
     store.flush().unwrap();
     store.apply(2, block(2, 0..4, 9)).unwrap();
-    copy_directory(running.path(), crashed.path());
+    kanjo_testing::copy_dir(running.path(), crashed.path());
     let resumed = open(crashed.path(), Limits::default());
     assert_eq!((resumed.height(), resumed.cursor()), (1, vec![8]));
     assert!(all(&resumed.snapshot().unwrap(), 9).iter().all(|(_, it)| *it == version(2, 1, 8)));
