@@ -16,6 +16,8 @@ const DEBIAN: &str = "/usr/lib/postgresql";
 const REFERENCE_VERSION: u32 = 15;
 /// The Debian package that provides the server.
 pub const PACKAGE: &str = "postgresql-15";
+/// The programs that start a server. A directory on the `PATH` may have links to only some of them.
+const PROGRAMS: [&str; 3] = ["initdb", "postgres", "pg_isready"];
 /// The only database user of the cluster.
 const USER: &str = "operator";
 /// Timeout for server start-up and shutdown.
@@ -35,7 +37,7 @@ fn find_in(debian: &Path, path: impl Iterator<Item = PathBuf>) -> Option<PathBuf
     let mut versions: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
     versions.sort_by_key(|dir| (version(dir) == Some(REFERENCE_VERSION), version(dir)));
     let debian = versions.into_iter().rev().map(|dir| dir.join("bin"));
-    path.chain(debian).find(|dir| ["initdb", "postgres"].iter().all(|it| dir.join(it).is_file()))
+    path.chain(debian).find(|dir| PROGRAMS.iter().all(|it| dir.join(it).is_file()))
 }
 
 /// The Unix user and group to run the server as. PostgreSQL refuses to run as root.
@@ -192,13 +194,14 @@ mod tests {
         let debian = dir.path().join("postgresql");
         let find = |path: &PathBuf| find_in(&debian, std::iter::once(path.clone()));
         assert_eq!(find(&path), None, "client binaries alone are not a server");
-        let local = install("local", &["initdb", "postgres"]);
+        assert_eq!(find(&install("links", &["initdb", "postgres"])), None);
+        let local = install("local", &PROGRAMS);
         assert_eq!(find(&local), Some(local.clone()));
-        install("postgresql/9/bin", &["initdb", "postgres"]);
-        let newest = install("postgresql/16/bin", &["initdb", "postgres"]);
+        install("postgresql/9/bin", &PROGRAMS);
+        let newest = install("postgresql/16/bin", &PROGRAMS);
         install("postgresql/17/bin", &["psql"]);
         assert_eq!(find(&path), Some(newest));
-        let reference = install("postgresql/15/bin", &["initdb", "postgres"]);
+        let reference = install("postgresql/15/bin", &PROGRAMS);
         assert_eq!(find(&path), Some(reference));
         assert_eq!(find(&local), Some(local.clone()));
     }
