@@ -24,6 +24,9 @@ use std::time::Duration;
 /// before each but the first two. The node that answers may lag behind the leader.
 const SIGNINGS_MAX: u32 = 8;
 const SIGNING_PAUSE: Duration = Duration::from_millis(250);
+/// How long a payment waits for another's query of a bank's terms. Otherwise one request that the
+/// node never answers would hold up the responses to all payments.
+const TERMS_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Returns the validity of the manager's transactions.
 pub(crate) fn valid_for(genesis: &Genesis) -> Duration {
@@ -76,16 +79,17 @@ impl Manager {
 
     /// Returns whether a payment in `token` in the block at `height` can have gone to another bank.
     /// The node is asked at most once for each block, so that a ledger with one bank does not have
-    /// to look up each payment.
-    pub(crate) fn may_have_crossed(&self, token: TokenId, height: u64) -> Result<bool> {
-        let mut known = self.without_terms.lock();
+    /// to look up each payment. Without an answer in time, it can have.
+    pub(crate) fn may_have_crossed(&self, token: TokenId, height: u64) -> bool {
+        let Some(mut known) = self.without_terms.try_lock_for(TERMS_WAIT_MAX) else { return true };
         let checked = known.entry(token).or_insert(Some(0));
         if checked.is_some_and(|checked| checked < height) {
-            let position = self.client.interbank_position(&TokenRef::Number(token));
-            let position = position.map_err(problem::of_query)?;
+            let Ok(position) = self.client.interbank_position(&TokenRef::Number(token)) else {
+                return true;
+            };
             *checked = position.agreements.is_empty().then_some(height);
         }
-        Ok(checked.is_none())
+        checked.is_none()
     }
 
     /// Returns the current settings and keys.

@@ -199,7 +199,7 @@ impl Manager {
         let none = String::new();
         let (kind, token, amount, sides, reference) = match operation.cloned() {
             Some(Op::Transfer { token, from, to, amount, reference })
-                if !self.may_have_crossed(token, receipt.height)? =>
+                if !self.may_have_crossed(token, receipt.height) =>
             {
                 (Kind::Payment, token, amount, [Some(from), Some(to)], reference)
             }

@@ -182,6 +182,20 @@ fn a_lost_answer_is_an_unknown_outcome_with_the_transaction_id() {
 }
 
 #[test]
+fn payments_are_confirmed_although_the_node_never_says_whether_their_bank_has_terms() {
+    let bank = Bank::create(None);
+    let (_manager, app) = bank.serve("a", &lossy_proxy(&bank.dev.api, "GET /v1/interbank", false));
+    app.open_accounts();
+    let pay = |key| assert_eq!(app.post("payments", key, yen("7")).ok()["amount"], "7");
+    thread::scope(|scope| {
+        for key in ["first", "second", "third"] {
+            scope.spawn(move || pay(key));
+        }
+    });
+    assert_eq!(app.balance("shop"), "21");
+}
+
+#[test]
 fn a_repeat_at_another_process_publishes_a_name_whose_salt_was_lost() {
     let bank = Bank::create(None);
     let (api, cafe) =
