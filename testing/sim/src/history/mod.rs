@@ -136,11 +136,6 @@ pub fn simulate_history(seed: u64) -> HistoryReport {
     let result = (0..=EPISODES).try_for_each(|episode| {
         world.network.lock().next_height = length * (episode + 4) / (EPISODES + 4);
         world.members.keys().try_for_each(|number| world.start(*number))?;
-        // A member that has never heard from a peer takes it to keep everything. If that peer then
-        // stayed down, the member would miss copies of blocks that the others have rightly pruned.
-        if episode == 0 {
-            world.tick()?;
-        }
         // A fault begins in the middle of the moves that the new blocks and members cause.
         (0..world.rng.between(1, 4)).try_for_each(|_| world.tick())?;
         if episode < EPISODES {

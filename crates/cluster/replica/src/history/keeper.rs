@@ -11,7 +11,8 @@
 //!   they follow different placements.
 //! - Only the responses of the current poll permit a release.
 //! - Nothing is released that a member's continuous backup has yet to store.
-//! - A member that has never answered is taken to keep everything for ever.
+//! - A member that has never answered is taken to keep everything for ever. That holds up releases,
+//!   but the census misses copies only of blocks that a known retention time covers.
 //!
 //! # Limits
 //! - A status is trusted as Raft's acknowledgements are. A member that claims blocks which it lacks
@@ -134,6 +135,8 @@ struct Inventory {
     needed: Vec<Heights>,
     /// The height from which each member retains blocks.
     retained_from: Vec<u64>,
+    /// The lowest of those heights among the members whose settings are known.
+    known_retained_from: u64,
 }
 
 /// The keeper of one member; see the [module](self).
@@ -224,17 +227,18 @@ impl Keeper {
             .filter_map(|it| it.status.as_ref())
     }
 
-    /// Returns each member's settings, first this member's.
-    fn retentions(&self, round: &Round) -> Vec<Retention> {
+    /// Returns each member's settings, first this member's; `None` if it has never answered.
+    fn retentions(&self, round: &Round) -> Vec<Option<Retention>> {
         let of = |peer| {
             let reported = self.peers.get(peer).and_then(|it| Some(it.status.as_ref()?.retention));
-            reported.or(self.saved.retentions.get(peer).copied()).unwrap_or_default()
+            reported.or(self.saved.retentions.get(peer).copied())
         };
-        [round.retention].into_iter().chain(round.peers.iter().map(of)).collect()
+        [Some(round.retention)].into_iter().chain(round.peers.iter().map(of)).collect()
     }
 
     fn backed_up_to(&self, round: &Round) -> u64 {
-        self.retentions(round).iter().filter_map(|it| it.backed_up_to).min().unwrap_or(u64::MAX)
+        let known = self.retentions(round).into_iter().flatten();
+        known.filter_map(|it| it.backed_up_to).min().unwrap_or(u64::MAX)
     }
 
     /// Returns a height below which all blocks are dated before `before_ms`, from `known` on.
@@ -260,7 +264,8 @@ impl Keeper {
     }
 
     fn take_inventory(&mut self, round: &Round) -> Inventory {
-        let ages: Vec<_> = self.retentions(round).iter().map(|it| it.prune_after_ms).collect();
+        let retentions = self.retentions(round);
+        let ages: Vec<_> = retentions.iter().map(|it| it.as_ref()?.prune_after_ms).collect();
         self.expired.retain(|age, _| ages.contains(&Some(*age)));
         for age in ages.iter().flatten() {
             let known = self.expired.get(age).copied().unwrap_or(0);
@@ -273,6 +278,8 @@ impl Keeper {
         let from =
             |age: &Option<u64>| age.and_then(|it| self.expired.get(&it).copied()).unwrap_or(0);
         let retained_from: Vec<u64> = ages.iter().map(from).collect();
+        let known = retentions.iter().flatten();
+        let known_retained_from = known.map(|it| from(&it.prune_after_ms)).min().unwrap_or(0);
         let mut files = Heights::default();
         let mut sizes = [0; PARTITIONS];
         self.history.ranges.for_each(|file| {
@@ -325,7 +332,7 @@ impl Keeper {
             placement: self.placement.clone(),
             is_settled: self.is_settled,
         };
-        Inventory { status, wanted, missing, needed, retained_from }
+        Inventory { status, wanted, missing, needed, retained_from, known_retained_from }
     }
 
     fn poll(&mut self, round: &Round) {
@@ -380,8 +387,9 @@ impl Keeper {
         let expired_below = own.status.expired_below.max(expired).max(claimed);
         let counted = Heights::from(expired_below..self.recent.front().map_or(0, |it| it.1));
         // Blocks past every retention time stay until a backup and a snapshot cover them. Their
-        // copies are not replaced, so they do not count towards `copies_min`.
-        let retained = counted.within(oldest..u64::MAX);
+        // copies are not replaced, so they do not count towards `copies_min`. The others may know
+        // the retention time of a member that this one has never heard from, and prune by it.
+        let retained = counted.within(own.known_retained_from..u64::MAX);
         let live: BTreeMap<u16, &Status> =
             self.live(round).chain([(self.me, &own.status)]).collect();
         let levels = Heights::coverage(live.values().map(|it| &it.held), live.len());
@@ -408,7 +416,9 @@ impl Keeper {
         let census = Census {
             copies: match is_sharded {
                 true => round.copies_needed(),
-                false => own.retained_from.iter().filter(|it| **it == oldest).count(),
+                false => {
+                    own.retained_from.iter().filter(|it| **it <= own.known_retained_from).count()
+                }
             },
             copies_min: levels.iter().take_while(|it| retained.without(it).is_empty()).count(),
             expired_below,
