@@ -14,12 +14,15 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{Notify, watch};
 use tokio_rustls::TlsAcceptor;
 
 /// Maximum number of requests that block at a time, each on a thread.
 const THREADS_MAX: usize = 512;
+/// The time after which such a thread ends if it gets no request. Idle threads take turns, so with
+/// Tokio's ten seconds a modest load keeps all threads of a peak, each with a heap of about 1 MiB.
+const THREAD_IDLE_MAX: Duration = Duration::from_millis(250);
 /// How long shutdown waits for those threads, after the connections have closed.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
@@ -28,6 +31,14 @@ pub(crate) enum Access {
     Gate(Arc<Gate>),
     /// Everyone. Such a server has one thread.
     Open(Option<TlsAcceptor>, TrustedProxies),
+}
+
+/// Returns the settings of a server's runtime, whose threads are called `name`.
+fn runtime_builder(name: &str) -> Builder {
+    let mut builder = Builder::new_multi_thread();
+    builder.thread_name(name).max_blocking_threads(THREADS_MAX).thread_keep_alive(THREAD_IDLE_MAX);
+    builder.enable_all();
+    builder
 }
 
 /// A running server. Dropping it lets requests in flight finish, and stops it.
@@ -81,12 +92,11 @@ impl HttpService {
         let gate = if let Access::Gate(gate) = &access { Some(gate.clone()) } else { None };
         let address = listener.local_addr()?;
         listener.set_nonblocking(true)?;
-        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let mut builder = runtime_builder(name);
         if gate.is_none() {
             builder.worker_threads(1);
         }
-        let runtime =
-            builder.thread_name(name).max_blocking_threads(THREADS_MAX).enable_all().build()?;
+        let runtime = builder.build()?;
         let listener = {
             let _context = runtime.enter();
             tokio::net::TcpListener::from_std(listener)?
@@ -158,5 +168,30 @@ impl Drop for HttpService {
         if let Some(gate) = &self.gate {
             gate.close();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+    use std::sync::Barrier;
+
+    #[test]
+    fn a_modest_load_does_not_keep_the_threads_of_a_peak() {
+        const PEAK: usize = 200;
+        let runtime = runtime_builder("test").build().unwrap();
+        let all_running = Arc::new(Barrier::new(PEAK + 1));
+        for _ in 0..PEAK {
+            let all_running = all_running.clone();
+            runtime.spawn_blocking(move || all_running.wait());
+        }
+        all_running.wait();
+        let request = |_| {
+            thread::sleep(THREAD_IDLE_MAX / 25);
+            runtime.block_on(runtime.spawn_blocking(|| thread::current().id())).unwrap()
+        };
+        let threads_in_use = || (0..PEAK).map(request).collect::<HashSet<_>>().len();
+        assert!((0..10).any(|_| threads_in_use() < PEAK / 2));
     }
 }
