@@ -236,9 +236,10 @@ fn of_reversed<H: History>(
             // A home wallet can pay for its zone wallet, and a reinstatement repeats the payment.
             (debited, credited) => to == debited || (from, to) == (debited, credited),
         };
-        let is_other_leg =
-            reversal.is_interbank() && (it.from, it.to) == (reversal.to, reversal.from);
-        is_other_leg || (it.token == reversal.token && it.is_reversible() && is_mirror)
+        // Between banks, the evidence may show only the payee's leg. It stands for both.
+        let other_token = reversal.from.other_token().or(reversal.to.other_token());
+        let is_other_leg = it.is_interbank() && Some(it.token) == other_token;
+        (it.token == reversal.token || is_other_leg) && it.is_reversible() && is_mirror
     };
     let mut labels: Vec<PostingLabel> = Vec::new();
     for ReversalEvidence { record, states, .. } in originals {

@@ -1,6 +1,6 @@
 //! Payments between banks over HTTP: each is one payment, which each party sees in its own token.
 
-use crate::common::money::{EUR, action, assert_code, sign_with, submit_ok};
+use crate::common::money::{EUR, action, assert_code, evidence, sign_with, submit_ok};
 use crate::events::poll;
 use crate::scene::{Scene, order, order_of};
 use kanjo_api::TokenRef;
@@ -122,6 +122,25 @@ fn every_list_has_a_payment_between_banks_once_with_its_returns() {
     assert_eq!(Vec::from_iter(found.entries.iter().map(|it| it.wallet)), [Some(wallets[PAYER])]);
     let position = admin.interbank_position(&TokenRef::Number(OTHER)).unwrap();
     assert_eq!((position.supply.0, position.net_position), (850, Amount(850).into()));
+}
+
+/// `kanjo reverse` sends only the payee's wallet state, which does not show the payer's leg.
+#[test]
+fn a_reversal_has_its_order_number_at_both_banks_whichever_states_its_evidence_has() {
+    for is_trimmed in [false, true] {
+        let it = start(SettlementMode::Netting);
+        let orders = [transfer(&it, 100), order(0, "o7"), transfer(&it, 200), order(2, "o8")];
+        let transaction = it.run(PAYER, orders);
+        let whole = evidence(it.bank.node.address(), transaction);
+        let payer = it.customer(PAYER);
+        let paid = payer.find_payment(it.bank.ledger.users[PAYER], "o8").unwrap().payments[0].id;
+        let payees_leg = PaymentId { posting: paid.posting - 1, ..paid };
+        let evidence = if is_trimmed { whole.trimmed(&[payees_leg]) } else { whole };
+        let reversal = crate::common::money::partial_reversal(OTHER, payees_leg, 50);
+        it.run(0, [action(reversal, vec![evidence])]);
+        let entry = it.statement(&payer, PAYER).entries.pop().unwrap();
+        assert_eq!((entry.kind.name(), order_of(entry.label.as_ref())), ("reversal", Some("o8")));
+    }
 }
 
 #[test]
