@@ -136,7 +136,8 @@ fn detail(entry: &AuditEntry) -> Option<String> {
 /// Verifies the audit log in `dir`, and shows its newest entries.
 pub fn audit(ctx: &Context, dir: &Path, limit: usize) -> CliResult {
     if !dir.is_dir() {
-        return Err(CliError::file(dir, "not found: no server has run here"));
+        let hint = "check --data: each server, such as a cluster's member, has its own log";
+        return Err(CliError::file(dir, "not found: no server has run here").hint(hint));
     }
     let broken = |error| CliError::new("audit_log", error);
     let mut reader = AuditReader::open(dir).map_err(broken)?;

@@ -361,7 +361,10 @@ pub fn policy_lines(
             ContractFeePolicy::Refuse => "contracts cannot be paid, because of the fee",
         }));
         let treasury = fee.treasury.map(wallet);
-        lines.extend(treasury.map(|it| format!("top-ups and withdrawals by {it} have no fee")));
+        lines.extend(
+            treasury
+                .map(|it| format!("top-ups and withdrawals by {it} have no fee within the bank")),
+        );
     }
     if policy.allow_list {
         lines.push("wallets must be approved before they receive".to_owned());
