@@ -124,8 +124,8 @@ contract TokenFacade is ERC20("", "") {
     /// @notice Spends the allowance for `value` before the payment, and for the fee after it.
     function transferFrom(address from, address to, uint256 value) public override returns (bool) {
         _spendAllowance(from, msg.sender, value);
-        (uint256 fee, bool toContract) = _pay(from, to, value);
-        _spendFee(from, fee, toContract);
+        (ILedger.Payment memory it,,) = _pay(from, to, value);
+        _spendFee(from, it.fromContract ? 0 : it.fee, it.toContract);
         return true;
     }
 
@@ -136,8 +136,8 @@ contract TokenFacade is ERC20("", "") {
 
     /// @notice Pays, and then calls `tokenReceived` if `to` is a contract (ERC-223).
     function transfer(address to, uint256 value, bytes calldata data) external returns (bool) {
-        _pay(msg.sender, to, value);
-        ERC223.notify(to, value, data);
+        (, address receiver, uint256 received) = _pay(msg.sender, to, value);
+        ERC223.notify(receiver, received, data);
         return true;
     }
 
@@ -266,14 +266,18 @@ contract TokenFacade is ERC20("", "") {
         _spendAllowance(from, msg.sender, fee < left ? fee : left);
     }
 
-    /// @dev Returns the fee that `from` has paid on top, and whether `to` is a contract.
-    function _pay(address from, address to, uint256 value) private returns (uint256, bool) {
+    /// @dev Also returns who receives how much of this token. A contract's fee comes out of `value`.
+    function _pay(address from, address to, uint256 value)
+        private
+        returns (ILedger.Payment memory it, address receiver, uint256 received)
+    {
         _checkParties(from, to);
-        ILedger.Payment memory it = LEDGER.pay(msg.sender, from, to, value);
+        it = LEDGER.pay(msg.sender, from, to, value);
+        // A payee at another bank gets that bank's token, so in this one it is a redemption.
+        receiver = it.toOtherBank ? address(0) : to;
+        received = it.fromContract ? value - it.fee : value;
         if (it.isPaid) {
-            // A payee at another bank gets that bank's token, so in this one it is a redemption.
-            address receiver = it.toOtherBank ? address(0) : to;
-            emit Transfer(from, receiver, it.fromContract ? value - it.fee : value);
+            emit Transfer(from, receiver, received);
             if (it.fee != 0) emit Transfer(from, it.feeReceiver, it.fee);
         } else if (it.toContract) {
             // The bank can refuse an order, so a contract can count only on one that has settled.
@@ -285,7 +289,6 @@ contract TokenFacade is ERC20("", "") {
             address spender = msg.sender == from ? address(0) : msg.sender;
             _payOut(ILedger.OrderKind.Payout, Payout(tx.origin, spender, from, to, value));
         }
-        return (it.fromContract ? 0 : it.fee, it.toContract);
     }
 
     /// @dev A retry keeps the first caller and spender, so that nobody can replace a frozen one.

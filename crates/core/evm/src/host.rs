@@ -93,6 +93,12 @@ pub trait Host {
     /// The freeze that does.
     fn check_incoming(&self, token: TokenId, payee: Address) -> Result<(), ResultCode>;
 
+    /// Checks that the sender of the call, unless it is `payer`, is not frozen in a token.
+    ///
+    /// # Errors
+    /// [`ResultCode::CallerFrozen`] if it is.
+    fn check_caller(&self, token: TokenId, payer: Address) -> Result<(), ResultCode>;
+
     /// Pays under the token's rules.
     ///
     /// # Errors

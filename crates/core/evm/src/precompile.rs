@@ -335,10 +335,11 @@ fn pay(host: &mut dyn Host, transfer: Transfer) -> Result<Option<Paid>, ResultCo
         return if needs_order { Ok(None) } else { host.pay(transfer).map(Some) };
     }
     // ERC-20 permits transfers that move no money, and the ledger does not. They still emit an
-    // event, which a frozen holder must not. Anyone can send zero in another's name, and must not
-    // learn by it who is frozen.
+    // event, which a frozen holder must not, even through a contract. Anyone can send zero in
+    // another's name, and must not learn by it who is frozen.
     let actor = if amount > Amount::ZERO { from } else { spender };
     host.check_allowance(token, actor, spender)?;
+    host.check_caller(token, actor)?;
     if to == actor {
         host.check_incoming(token, to)?;
     }

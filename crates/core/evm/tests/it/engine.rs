@@ -53,6 +53,9 @@ impl Host for EmptyHost {
     fn check_incoming(&self, _: TokenId, _: Address) -> Result<(), ResultCode> {
         Err(ResultCode::UnknownToken)
     }
+    fn check_caller(&self, _: TokenId, _: Address) -> Result<(), ResultCode> {
+        Err(ResultCode::UnknownToken)
+    }
     fn pay(&mut self, _: Transfer) -> Result<Paid, ResultCode> {
         Err(ResultCode::UnknownToken)
     }

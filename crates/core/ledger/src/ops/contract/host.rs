@@ -128,6 +128,10 @@ impl Host for LedgerHost<'_, '_> {
         wallet_at_address(self.tx, payee).map_or(Ok(()), |it| self.tx.check_incoming(token, it))
     }
 
+    fn check_caller(&self, token: TokenId, payer: Address) -> OperationResult {
+        self.tx.check_caller(token, self.delegate(self.caller, payer))
+    }
+
     fn pay(&mut self, transfer: Transfer) -> Result<Paid, ResultCode> {
         let [delegate, caller] =
             [transfer.spender, self.caller].map(|it| self.delegate(it, transfer.from));

@@ -97,6 +97,11 @@ impl Transaction<'_> {
         })
     }
 
+    /// Checks that the sender of a contract call is not frozen for outgoing money.
+    pub(crate) fn check_caller(&self, token: TokenId, caller: Option<Delegate>) -> OperationResult {
+        self.check_freezes(token, None, None, [None, caller])
+    }
+
     /// Checks that no freeze of the whole token stops money that leaves or enters a wallet.
     pub(super) fn check_token_freeze(
         &self,

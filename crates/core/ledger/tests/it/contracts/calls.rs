@@ -95,6 +95,24 @@ fn a_frozen_spender_or_caller_moves_nobodys_money() {
 }
 
 #[test]
+fn a_frozen_holder_has_no_contract_emit_a_transfer_that_moves_nothing() {
+    let mut state = ledger(&[PLAIN]);
+    // Passes its input to the facade, and ignores the result.
+    let relay = state.deploy(&format!("365f5f375f5f365f5f73{}5af100", hex::encode(FACADE.0)));
+    assert_eq!(outcome(&state.call("alice", FACADE, transfer_input(relay, 5))), "ok");
+    let [from, to] = ["alice", "bob"].map(|name| to_alloy(state.address(name)));
+    let in_own_name = IKanjoToken::transferFromCall { from, to, value: U256::ZERO }.abi_encode();
+    let outcomes = |state: &mut ScenarioState, caller: &str| {
+        [in_own_name.clone(), transfer_input(relay, 5)]
+            .map(|input| outcome(&state.call(caller, relay, input)))
+    };
+    assert_eq!(outcomes(&mut state, "alice"), ["ok"; 2]);
+    state.line("| | bank | freezes wallet alice in JPY outgoing | ok |");
+    assert_eq!(outcomes(&mut state, "alice"), ["caller_frozen"; 2]);
+    assert_eq!(outcomes(&mut state, "bob"), ["ok"; 2], "the freeze stays private");
+}
+
+#[test]
 fn a_frozen_holder_emits_no_transfer_of_nothing_or_to_itself() {
     let mut state = ledger(&[PLAIN]);
     let [alice, bob] = ["alice", "bob"].map(|name| state.address(name));

@@ -1,6 +1,8 @@
 //! The logs of a payment between banks.
 
 use super::*;
+use alloy_primitives::LogData;
+use alloy_sol_types::SolEvent as _;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::policy::{ContractFeePolicy, Fee, Policy};
 use kanjo_types::transaction::CreateToken;
@@ -72,4 +74,27 @@ fn an_erc20_payment_to_another_bank_is_one_deposit_in_the_payees_token() {
     let contract = bank.deploy(3, 0, forwarder(own));
     bank.run(1, vec![bank.call(1, own, transfer(contract, 20))]);
     assert_logs(bank.call(1, contract, transfer(payee, 9)), contract, 7);
+}
+
+#[test]
+fn the_erc223_event_has_the_payee_and_the_amount_of_the_erc20_event() {
+    sol! {
+        function transfer(address to, uint256 value, bytes data);
+        event Transfer(address indexed from, address indexed to, uint256 value, bytes data);
+    }
+    let (bank, own) = (two_banks(), Address::of_token(OWN));
+    let (rpc, contract) = (bank.staff(), bank.deploy(3, 0, forwarder(own)));
+    bank.run(1, vec![bank.call(1, own, super::transfer(contract, 20))]);
+    let logged = |called: Address, payee: usize| {
+        let (to, value) = (to_alloy(bank.address(payee)), U256::from(9));
+        let input = transferCall { to, value, data: Bytes::new() }.abi_encode();
+        let id = bank.run(1, vec![bank.call(1, called, input)]);
+        let mut receipt = rpc.get("eth_getTransactionReceipt", json!([hash_of(id)]));
+        let logs: Vec<LogData> = serde_json::from_value(receipt["logs"].take()).unwrap();
+        let event = logs.iter().find_map(|it| Transfer::decode_log_data(it).ok()).unwrap();
+        (from_alloy(event.to), event.value.to::<u64>())
+    };
+    assert_eq!(logged(own, 3), (bank.address(3), 9));
+    assert_eq!(logged(own, 2), (Address::ZERO, 9), "the payee gets the other bank's token");
+    assert_eq!(logged(contract, 3), (bank.address(3), 7), "a contract's fee is deducted");
 }
