@@ -27,7 +27,7 @@ use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::Role;
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::transaction::Refund;
-use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId};
+use kanjo_types::{Amount, Operation, PaymentId, ResultCode, TokenId, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use utoipa::{IntoParams, ToSchema};
@@ -356,21 +356,33 @@ impl Manager {
         payment.map_or(Ok(None), |id| super::events::unless_pruned(self.paid(id)))
     }
 
+    /// Returns whether a side of a movement is a wallet that the manager holds.
+    fn is_own_wallet(&self, wallet: Option<WalletId>) -> Result<bool> {
+        let party = wallet.map_or(Ok(None), |it| self.find(Address::Wallet(it)))?;
+        Ok(party.is_some_and(|it| !it.is_external()))
+    }
+
+    /// Returns whether a view is the leg of a payment between banks that moved the money of a
+    /// wallet that the manager does not hold.
+    fn is_foreign_leg(&self, view: &MovementView) -> Result<bool> {
+        match (view.payer_token, view.payee_token) {
+            (Some(_), _) => Ok(!self.is_own_wallet(view.to)?),
+            (None, Some(_)) => Ok(!self.is_own_wallet(view.from)?),
+            (None, None) => Ok(false),
+        }
+    }
+
     /// Returns whether a payment failed that the manager did not ask for. Anyone can record such a
     /// payment that names a customer's wallet.
     fn is_foreign_failure(&self, view: &MovementView) -> Result<bool> {
         if view.failure.is_none() {
             return Ok(false);
         }
-        let is_own = |wallet: Option<_>| -> Result<bool> {
-            let party = wallet.map_or(Ok(None), |it| self.find(Address::Wallet(it)))?;
-            Ok(party.is_some_and(|it| !it.is_external()))
-        };
         // The ledger runs a schedule, which only the owner of the paying wallet can have made.
         if view.kind == PostingKind::Schedule {
-            return Ok(!is_own(view.from)?);
+            return Ok(!self.is_own_wallet(view.from)?);
         }
-        if !is_own(view.from)? && !is_own(view.to)? {
+        if !self.is_own_wallet(view.from)? && !self.is_own_wallet(view.to)? {
             return Ok(true);
         }
         let recorded = self.client.transaction(view.id.transaction).map_err(problem::of_query)?;
@@ -415,7 +427,10 @@ impl Manager {
                 let is_foreign_label = query.external_id.is_some()
                     && view.failure.is_some()
                     && view.label.as_ref().is_none_or(|it| it.namespace != self.user);
-                if !is_foreign_label && !self.is_foreign_failure(&view)? {
+                // A node finds a payment between banks by either token, also by the one that
+                // none of the manager's wallets paid or received.
+                let is_other_token = query.token.is_some() && self.is_foreign_leg(&view)?;
+                if !is_foreign_label && !is_other_token && !self.is_foreign_failure(&view)? {
                     let details = self.details(view)?;
                     payments.extend(details.filter(|it| kind.is_none_or(|k| k == it.payment.kind)));
                 }

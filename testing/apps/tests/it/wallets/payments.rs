@@ -387,4 +387,16 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     app.post("customers", "", json!({ "external_id": "saver" })).ok();
     let first = app.post("payments", "", to(json!("saver"), "3")).ok();
     assert_includes(&first, &json!({ "token": "BJPY", "payer_token": "JPY" }));
+
+    // A list of one token has only what the manager's wallets paid or received in that token.
+    stranger(&dev, "carol");
+    let shop = incoming["to"]["wallet"].as_str().unwrap();
+    kanjo(&dev, &format!("pay carol {shop} 11 --token JPY"));
+    let listed = |token: &str, amount: &str| {
+        let query = format!("payments?token={token}&min_amount={amount}&max_amount={amount}");
+        each(&app.get(&query).ok()["payments"], "token")
+    };
+    assert_eq!([listed("JPY", "300"), listed("BJPY", "300")], [json!(["JPY"]), json!([])]);
+    assert_eq!([listed("JPY", "11"), listed("BJPY", "11")], [json!([]), json!(["BJPY"])]);
+    assert_eq!([listed("JPY", "3"), listed("BJPY", "3")], [json!(["JPY"]), json!(["BJPY"])]);
 }
