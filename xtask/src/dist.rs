@@ -18,6 +18,8 @@ use std::process::Command;
 use std::{env, fs};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Selects the package of the programs that ship.
+const PACKAGE: &str = "--package=kanjo";
 /// The parts of the source tree that ship.
 const SOURCES: [&str; 8] =
     ["CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "contracts", "deploy", "docs", "spec"];
@@ -39,11 +41,6 @@ pub struct Options {
     /// Only lay out the archive's contents, in the directory of --out.
     #[arg(long, requires = "binaries")]
     unpacked: bool,
-}
-
-/// Returns cargo's options that select the packages that ship.
-fn packages() -> [String; PROGRAMS.len()] {
-    PROGRAMS.map(|name| format!("--package={name}"))
 }
 
 /// Builds and packages a release.
@@ -100,7 +97,7 @@ fn build(commit_time_s: &str) -> Result<PathBuf> {
     // C compilers take `__DATE__` from this variable.
     run(build
         .args(["--release", "--locked"])
-        .args(packages())
+        .arg(PACKAGE)
         .env("SOURCE_DATE_EPOCH", commit_time_s))?;
     Ok(target.join("release"))
 }
@@ -224,7 +221,7 @@ fn write_manifest(root: &Path, version: &str) -> Result<()> {
 /// Returns the CycloneDX document of the release. `scratch` is created for Syft's input.
 fn sbom(scratch: &Path) -> Result<String> {
     let tree = ["tree", "--locked", "--edges=normal,build", "--prefix=none"];
-    let tree = output(cargo(&tree).args(packages()))?;
+    let tree = output(cargo(&tree).arg(PACKAGE))?;
     fs::create_dir(scratch)?;
     fs::write(scratch.join("Cargo.lock"), prune_lock(&fs::read_to_string("Cargo.lock")?, &tree))?;
     fs::copy("web/package-lock.json", scratch.join("package-lock.json"))?;

@@ -39,16 +39,16 @@ const MEASURED: &str = "a change to a service must not change the binary that se
 
 /// Packages that must not depend on another one, not even transitively, and the reason.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
-    ("kanjo", "kanjo-sql-engine", "SQL runs in a process of its own"),
+    ("kanjo-cli", "kanjo-sql-engine", "SQL runs in a process of its own"),
     ("kanjo-lab", "kanjo-sql-engine", "the lab talks to the SQL server like any client"),
-    ("kanjo", "pgwire", "SQL runs in a process of its own"),
-    ("kanjo", "kanjo-mvcc", "only the SQL process keeps a second copy of the rows"),
-    ("kanjo", "kanjo-bank", MEASURED),
-    ("kanjo", "kanjo-bridge", MEASURED),
-    ("kanjo", "kanjo-events", MEASURED),
-    ("kanjo", "kanjo-relay", MEASURED),
-    ("kanjo", "kanjo-terminal", MEASURED),
-    ("kanjo", "kanjo-wallets", MEASURED),
+    ("kanjo-cli", "pgwire", "SQL runs in a process of its own"),
+    ("kanjo-cli", "kanjo-mvcc", "only the SQL process keeps a second copy of the rows"),
+    ("kanjo-cli", "kanjo-bank", MEASURED),
+    ("kanjo-cli", "kanjo-bridge", MEASURED),
+    ("kanjo-cli", "kanjo-events", MEASURED),
+    ("kanjo-cli", "kanjo-relay", MEASURED),
+    ("kanjo-cli", "kanjo-terminal", MEASURED),
+    ("kanjo-cli", "kanjo-wallets", MEASURED),
     ("kanjo-sql", "kanjo-node-data", "the SQL server reaches a node only through its API"),
     ("kanjo-services", "kanjo-ledger", "a bank's services contain no node"),
     ("kanjo-services", "openraft", "a bank's services contain no node"),
@@ -64,8 +64,9 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
 
 impl Workspace {
     fn layer<'a>(&self, package: &'a Package) -> &'a str {
-        // Users run the lab, but its drills are built from the test libraries.
-        if package.name == "kanjo-lab" {
+        // Users run the lab, but its drills are built from the test libraries. The package of the
+        // programs contains the lab.
+        if matches!(package.name.as_str(), "kanjo" | "kanjo-lab") {
             return "testing";
         }
         let path = package.manifest_path.strip_prefix(&self.workspace_root).ok();
@@ -139,8 +140,8 @@ mod tests {
     fn the_sql_engine_cannot_reach_the_node_binary_indirectly() {
         let sql = ("sql", "crates/sql/server", "kanjo-sql-engine", None);
         assert_eq!(
-            violations(&[sql, ("kanjo", "bin/kanjo", "sql", None)]),
-            ["kanjo must not use kanjo-sql-engine: SQL runs in a process of its own"]
+            violations(&[sql, ("kanjo-cli", "bin/kanjo", "sql", None)]),
+            ["kanjo-cli must not use kanjo-sql-engine: SQL runs in a process of its own"]
         );
     }
 

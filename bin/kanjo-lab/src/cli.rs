@@ -76,8 +76,8 @@ impl<C: Subcommand> Timed<C> {
 /// Returns the commands of `kanjo`, of the services and of this binary.
 pub fn command() -> clap::Command {
     let definitions = [kanjo_services::Cli::command(), Cli::command()];
-    let tree = definitions.iter().fold(kanjo::cli::Cli::command(), replace_placeholders);
-    stability::mark(tree.bin_name("kanjo"))
+    let tree = definitions.iter().fold(kanjo_cli::cli::Cli::command(), replace_placeholders);
+    stability::mark(tree)
 }
 
 fn replace_placeholders(tree: clap::Command, definitions: &clap::Command) -> clap::Command {
@@ -114,9 +114,9 @@ mod tests {
                 false => vec![top.to_string()],
             };
             for name in own.get_subcommands().flat_map(names) {
-                kanjo::cli::Cli::try_parse_from(format!("kanjo {name} --help").split(' '))
+                kanjo_cli::cli::Cli::try_parse_from(format!("kanjo {name} --help").split(' '))
                     .expect(&name);
-                let found = kanjo::help::external(format!("kanjo help {name}").split(' '));
+                let found = kanjo_cli::help::external(format!("kanjo help {name}").split(' '));
                 assert_eq!(found, Some(binary), "{name}");
             }
         }
@@ -132,7 +132,7 @@ mod tests {
                 }
             }
         }
-        compare(&kanjo::cli::Cli::command(), &kanjo_services::Cli::command());
+        compare(&kanjo_cli::cli::Cli::command(), &kanjo_services::Cli::command());
     }
 
     #[test]

@@ -15,7 +15,7 @@ use kanjo_cli_kit::context::Global;
 
 /// The services of Kanjo, which are run as subcommands of 'kanjo'.
 #[derive(Debug, Parser)]
-#[command(name = "kanjo", version, max_term_width = 100)]
+#[command(name = "kanjo", bin_name = "kanjo", version, max_term_width = 100)]
 pub struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

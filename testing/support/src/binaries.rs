@@ -1,8 +1,8 @@
 //! Paths of the workspace's binaries, for tests that run them.
 //!
-//! `cargo test --package X` builds only the binaries of X, so a binary of another package may be
-//! missing or stale. Each function here therefore runs `cargo build` for such a binary, once per
-//! test process, in the profile and target directory of the running test.
+//! The binaries belong to the package `kanjo`, so for the tests of another package they may be
+//! missing or stale. Each function here therefore runs `cargo build` for its binary, once per test
+//! process, in the profile and target directory of the running test.
 //!
 //! # Invariants
 //! - A test never runs a stale binary.
@@ -41,16 +41,16 @@ pub fn lab() -> PathBuf {
     current("kanjo-lab")
 }
 
-/// Returns the path of the binary of the package `name`, after bringing it up to date.
+/// Returns the path of the binary `name`, after bringing it up to date.
 fn current(name: &'static str) -> PathBuf {
     static BUILT: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
     let test = env::current_exe().expect("the path of the running test");
     let profile_dir = test.ancestors().nth(2).expect("a test runs as TARGET/PROFILE/deps/NAME");
     let is_prebuilt = env::var_os("KANJO_PREBUILT").is_some_and(|value| value == "1");
     // Cargo builds the binaries of the package under test before it runs the test.
-    let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == name);
+    let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == "kanjo");
     if !is_prebuilt && !is_under_test {
-        // After a failed build the package is not in the set, so every test fails the same way.
+        // After a failed build the binary is not in the set, so every test fails the same way.
         let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
         if !built.contains(name) {
             build(name, profile_dir);

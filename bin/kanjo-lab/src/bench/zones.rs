@@ -4,6 +4,7 @@
 use super::apps::{batches, pairs, send_batches};
 use super::{count, finish, scratch_dir};
 use crate::report::Section;
+use crate::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
 use clap::Args;
 use kanjo_api::zones::OrderStatus;
 use kanjo_cli_devnet::launch::Binaries;
@@ -15,7 +16,6 @@ use kanjo_cli_kit::output::format::{per_second, us_to_ms};
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_client::Client;
 use kanjo_client::zones::OrderWatch;
-use kanjo_lab::zone_network::{Customer, DEPOSIT_TOKEN, ZoneNetwork, ZonePlan};
 use kanjo_types::zone::order::Payee;
 use kanjo_types::{Amount, ClientId, Operation, OrderId, SignedTransaction};
 use rand_chacha::ChaCha8Rng;

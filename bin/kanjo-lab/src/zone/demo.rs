@@ -7,6 +7,9 @@
 mod banks;
 
 use super::dev::own_binaries;
+use crate::zone_network::{
+    ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN, Zone, ZoneNetwork, ZonePlan,
+};
 use kanjo_api::zones::OrderStatus;
 use kanjo_auth::ApiKey;
 use kanjo_bank::api::{Conversion, State};
@@ -23,9 +26,6 @@ use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::say;
 use kanjo_client::zones::{OrderProgress, OrderRequest, OrderWatch, ZonePair};
 use kanjo_client::{Client, ClientAuth, now_ms};
-use kanjo_lab::zone_network::{
-    ACCOUNTS, DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN, Zone, ZoneNetwork, ZonePlan,
-};
 use kanjo_proof::{ProofFile, TrustPolicy};
 use kanjo_types::money::{ActionRequest, AdminAction, Direction, FreezeTarget, Leg, Reason};
 use kanjo_types::outcome::ResultCode;

@@ -1,6 +1,7 @@
-//! `kanjo zone dev`: runs a [network of zones](kanjo_lab::zone_network::ZoneNetwork) on this
+//! `kanjo zone dev`: runs a [network of zones](crate::zone_network::ZoneNetwork) on this
 //! machine.
 
+use crate::zone_network::{ACCOUNTS, Zone, ZoneNetwork, ZonePlan};
 use clap::Args;
 use kanjo_cli_devnet::launch::Binaries;
 use kanjo_cli_kit::context::{Context, shell_quote};
@@ -11,7 +12,6 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_cli_kit::sql::ClusterServeArgs;
-use kanjo_lab::zone_network::{ACCOUNTS, Zone, ZoneNetwork, ZonePlan};
 use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

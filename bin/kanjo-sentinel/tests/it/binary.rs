@@ -18,7 +18,7 @@ struct Fixture {
 }
 
 fn sentinel_command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kanjo-sentinel"));
+    let mut command = Command::new(kanjo_testing::binaries::sentinel());
     command.args(arguments).stdin(Stdio::null()).env("KANJO_LOG", "info");
     command
 }

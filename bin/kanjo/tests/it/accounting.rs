@@ -185,7 +185,7 @@ fn a_checked_proof_shows_a_payment_and_nothing_that_it_does_not_prove() {
     // A stranger has no pinned tokens.
     fixture.run_ok("proof token EUR --out eur.proof");
     let offline = |more: &[&str]| {
-        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_kanjo"));
+        let mut command = std::process::Command::new(kanjo_testing::binaries::kanjo());
         command.args("--home none proof check tx.proof --genesis ledger/genesis.json".split(' '));
         let output = command.args(more).current_dir(fixture.dir()).output().unwrap();
         String::from_utf8(output.stdout).unwrap()

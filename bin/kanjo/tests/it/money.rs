@@ -8,8 +8,6 @@ use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const KANJO: &str = env!("CARGO_BIN_EXE_kanjo");
-
 /// A running development ledger and a home directory with every user's key.
 pub struct Fixture {
     node: RunningProcess,
@@ -39,7 +37,7 @@ impl Fixture {
     /// operator.
     pub fn with(users: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("temp dir");
-        let mut command = Command::new(KANJO);
+        let mut command = Command::new(kanjo_testing::binaries::kanjo());
         command.args([
             "dev",
             "--no-wallets",
@@ -70,7 +68,7 @@ impl Fixture {
 
     /// Returns a command that uses the node or proxy at `api`.
     pub fn command_at(&self, api: &str, line: &str, json: bool) -> Command {
-        let mut command = Command::new(KANJO);
+        let mut command = Command::new(kanjo_testing::binaries::kanjo());
         command.args(["--node", api, "--home", "ledger/home"]).args(words(line));
         if json {
             command.arg("--json");

@@ -1,6 +1,6 @@
 //! The configuration file and the environment variables of a node.
 
-use kanjo::help::command;
+use kanjo_cli::help::command;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_operate::config::expand;
 use kanjo_runtime::settings::FILE;

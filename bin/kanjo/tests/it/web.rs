@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 fn kanjo(directory: &Path, args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_kanjo"));
+    let mut command = Command::new(kanjo_testing::binaries::kanjo());
     command.arg("--json").args(args).current_dir(directory).env_remove("KANJO_WEB");
     command
 }

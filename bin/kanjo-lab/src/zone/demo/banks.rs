@@ -1,14 +1,14 @@
 //! The second part of the demo: purchases across two banks, a refund, and the netting round.
 
 use super::{Demo, Findings, ISSUED, PRICE, Step, amount, balance, number};
+use crate::zone_network::{
+    DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN, RESERVES, SECOND_ISSUER, SECOND_MIRROR_TOKEN,
+    SECOND_TOKEN, SETTLEMENT_TOKEN,
+};
 use kanjo_api::TokenRef;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{group_digits, grouped};
 use kanjo_client::zones::SettledOrder;
-use kanjo_lab::zone_network::{
-    DEPOSIT_TOKEN, GOODS_TOKEN, ISSUER, MIRROR_TOKEN, RESERVES, SECOND_ISSUER, SECOND_MIRROR_TOKEN,
-    SECOND_TOKEN, SETTLEMENT_TOKEN,
-};
 use kanjo_types::{Operation, OrderId, TokenId};
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! The `kanjo-sentinel` command line: `init`, `run` and `status`. The logic is in the library.
+//! The `kanjo-sentinel` command line: `init`, `run` and `status`. The logic is in `kanjo-integrity`.
 #![forbid(unsafe_code)]
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
@@ -145,7 +145,9 @@ fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
     Ok(parse_key(&std::io::read_to_string(fs::File::open(path)?.take(256))?)?)
 }
 
-fn main() -> ExitCode {
+/// Runs the `kanjo-sentinel` binary.
+#[must_use]
+pub fn main() -> ExitCode {
     if let Err(error) = kanjo_runtime::seal::claim() {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;

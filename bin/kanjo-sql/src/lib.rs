@@ -42,7 +42,9 @@ enum Command {
     Worker,
 }
 
-fn main() -> ExitCode {
+/// Runs the `kanjo-sql` binary. This crate sets the global allocator, because it limits the heap.
+#[must_use]
+pub fn main() -> ExitCode {
     let tree = stability::mark(Cli::command());
     let Cli { global, command } = settings::parse(tree, kanjo_runtime::settings::expand);
     match command {

@@ -1,0 +1,5 @@
+//! The `kanjo-sql` binary, which `kanjo` executes for the SQL server, shell and mirror.
+
+fn main() -> std::process::ExitCode {
+    kanjo_sql::main()
+}
