@@ -19,23 +19,15 @@ mod member;
 mod process;
 
 pub use cli::{Harness, balance, find};
-pub use kanjo_testing::binaries::sentinel;
+pub use kanjo_testing::binaries::{kanjo as program, sentinel};
 pub use member::TestMember;
 pub use process::{RunningProcess, is_alive, signal};
 
 use kanjo_cli_devnet::launch::Binaries;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Default timeout for every wait. It only detects what never happens, even on a busy machine.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
-
-/// Returns the path of `kanjo`, brought up to date together with the services and the lab.
-pub fn program() -> PathBuf {
-    kanjo_testing::binaries::services();
-    kanjo_testing::binaries::lab();
-    kanjo_testing::binaries::kanjo()
-}
 
 /// Returns the binaries of a cluster member, brought up to date.
 pub fn binaries() -> Binaries {

@@ -1,8 +1,8 @@
 //! Paths of the workspace's binaries, for tests that run them.
 //!
 //! The binaries belong to the package `kanjo`, so for the tests of another package they may be
-//! missing or stale. Each function here therefore runs `cargo build` for its binary, once per test
-//! process, in the profile and target directory of the running test.
+//! missing or stale. The first call of a function here therefore builds all of them, in the profile
+//! and target directory of the running test.
 //!
 //! # Invariants
 //! - A test never runs a stale binary.
@@ -10,11 +10,10 @@
 //!   built. `cargo xtask` sets it, because nextest runs each test in a process of its own.
 #![expect(clippy::expect_used, reason = "a test cannot continue without its binaries")]
 
-use std::collections::BTreeSet;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Once;
 
 /// Returns the path of `kanjo`.
 pub fn kanjo() -> PathBuf {
@@ -42,31 +41,27 @@ pub fn lab() -> PathBuf {
 }
 
 /// Returns the path of the binary `name`, after bringing it up to date.
-fn current(name: &'static str) -> PathBuf {
-    static BUILT: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+fn current(name: &str) -> PathBuf {
+    static BUILT: Once = Once::new();
     let test = env::current_exe().expect("the path of the running test");
     let profile_dir = test.ancestors().nth(2).expect("a test runs as TARGET/PROFILE/deps/NAME");
     let is_prebuilt = env::var_os("KANJO_PREBUILT").is_some_and(|value| value == "1");
     // Cargo builds the binaries of the package under test before it runs the test.
     let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == "kanjo");
     if !is_prebuilt && !is_under_test {
-        // After a failed build the binary is not in the set, so every test fails the same way.
-        let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-        if !built.contains(name) {
-            build(name, profile_dir);
-            built.insert(name);
-        }
+        // After a failed build the next test tries again, so every test fails the same way.
+        BUILT.call_once_force(|_| build(profile_dir));
     }
     let path = profile_dir.join(name);
     assert!(path.is_file(), "{} is missing: build {name} or unset KANJO_PREBUILT", path.display());
     path
 }
 
-fn build(name: &str, profile_dir: &Path) {
+fn build(profile_dir: &Path) {
     let target_dir = profile_dir.parent().expect("a profile lives in a target directory");
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(env!("CARGO_MANIFEST_DIR"));
-    cargo.args(["build", "--workspace", "--bin", name, "--target-dir"]).arg(target_dir);
+    cargo.args(["build", "--package=kanjo", "--target-dir"]).arg(target_dir);
     if let Some(profile) = profile_dir.file_name().filter(|name| *name != "debug") {
         cargo.arg("--profile").arg(profile);
     }
@@ -79,5 +74,5 @@ fn build(name: &str, profile_dir: &Path) {
         }
     }
     // The output is inherited, so a long build shows its progress.
-    assert!(cargo.status().expect("cargo starts").success(), "cannot build {name}");
+    assert!(cargo.status().expect("cargo starts").success(), "cannot build the binaries");
 }

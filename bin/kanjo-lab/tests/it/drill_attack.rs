@@ -46,7 +46,6 @@ fn texts<'a>(attack: &'a Value, field: &str) -> Vec<&'a str> {
 #[test]
 #[ignore = "slow: cargo xtask e2e drills"]
 fn every_attack_is_refused_and_honest_payments_go_through() {
-    kanjo_testing::binaries::sql();
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/attack.md");
     let rate = PAYMENTS.to_string();

@@ -6,7 +6,6 @@ use serde_json::Value;
 #[test]
 #[ignore = "slow: cargo xtask e2e drills"]
 fn all_features_stay_exact_under_kills_partitions_and_bit_flips() {
-    kanjo_testing::binaries::sql();
     let temporary = tempfile::tempdir().expect("a directory");
     let report = temporary.path().join("reports/soak.md");
     let mut command = kanjo(temporary.path(), &["drill", "soak", "--duration", "3m"]);

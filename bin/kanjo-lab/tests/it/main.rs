@@ -18,9 +18,6 @@ use std::process::{Command, Stdio};
 
 /// Returns the command `kanjo --json ARGS --allow-debug-build`, run in `dir`.
 fn kanjo(dir: &Path, args: &[&str]) -> Command {
-    // The lab finds the sentinel next to itself.
-    binaries::sentinel();
-    binaries::services();
     let mut command = Command::new(binaries::kanjo());
     command.args(["--json", "--home", "home"]).args(args).current_dir(dir).stdin(Stdio::null());
     command.arg("--allow-debug-build");
