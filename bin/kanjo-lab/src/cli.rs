@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use kanjo_cli_kit::context::Global;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::stability;
+use kanjo_runtime::origin::Origin;
 
 #[derive(Debug, Parser)]
 pub struct Cli {
@@ -64,10 +65,9 @@ impl<C: Subcommand> Timed<C> {
     pub fn checked(&self) -> CliResult<&C> {
         if cfg!(debug_assertions) && !self.allow_debug_build {
             let message = "this is a debug build, whose times and rates would mislead";
-            return Err(CliError::new("debug_build", message).hint(
-                "run 'cargo build --release' and use target/release/kanjo, or add \
-                --allow-debug-build at the end",
-            ));
+            let advice = Origin::current().release_advice();
+            return Err(CliError::new("debug_build", message)
+                .hint(format!("{advice}; or add --allow-debug-build at the end")));
         }
         Ok(&self.command)
     }

@@ -25,7 +25,7 @@ use std::path::PathBuf;
 #[command(after_help = "Example:\n  kanjo bridge demo\n\n\
     It needs anvil, the Ethereum node of Foundry, and leaves nothing behind.")]
 pub struct DemoArgs {
-    /// The anvil binary [default: that of 'cargo xtask test', or else the one on the PATH].
+    /// The anvil binary [default: in a checkout, that of the tests; or else the one on the PATH].
     #[arg(long, value_name = "FILE")]
     anvil: Option<PathBuf>,
 }

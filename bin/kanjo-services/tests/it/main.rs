@@ -20,7 +20,6 @@ fn run(program: &Path, dir: &Path, line: &str, variable: Option<&str>) -> (Optio
 
 #[test]
 fn help_completions_and_man_pages_cover_the_other_binaries() {
-    binaries::lab();
     let dir = tempfile::tempdir().expect("a directory");
     for (line, expected) in [
         ("bank serve --help", "Usage: kanjo bank serve"),
@@ -43,15 +42,16 @@ fn a_service_that_is_not_built_names_the_command_that_builds_it() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let alone = dir.path().join("kanjo");
     fs::hard_link(binaries::kanjo(), &alone).expect("linked");
+    fs::write(dir.path().join(".cargo-lock"), "").expect("written");
     let (code, text) = run(&alone, dir.path(), "bank serve --data .", None);
-    assert!(code == Some(1) && text.contains("build it: cargo build"), "{text}");
+    assert!(code == Some(1) && text.contains("run 'cargo build"), "{text}");
 }
 
 #[test]
 fn every_server_reads_its_file_and_its_variables_and_refuses_unknown_settings() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("kanjo.toml"), "colour = 1").expect("written");
-    let (kanjo, sentinel, _) = (binaries::kanjo(), binaries::sentinel(), binaries::sql());
+    let (kanjo, sentinel) = (binaries::kanjo(), binaries::sentinel());
     for (program, line, prefix) in [
         (&kanjo, "node --data .", "NODE"),
         (&kanjo, "gateway --data .", "GATEWAY"),

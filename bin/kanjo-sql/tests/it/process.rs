@@ -361,6 +361,7 @@ fn without_the_sql_binary_dev_runs_on_and_prints_the_build_command() {
     let alone = tempfile::tempdir_in(Path::new(env!("CARGO_TARGET_TMPDIR"))).unwrap();
     let kanjo = alone.path().join("kanjo");
     std::fs::hard_link(program(), &kanjo).unwrap();
+    std::fs::write(alone.path().join(".cargo-lock"), "").unwrap();
     let command = |args: &[&str]| {
         let mut command = Command::new(&kanjo);
         command.args(ledger.command(args).get_args());

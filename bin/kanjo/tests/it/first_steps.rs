@@ -1,6 +1,7 @@
 //! End-to-end tests of a new user's first steps with the real binary: the demo, and every command
 //! that `kanjo dev` suggests.
 
+use kanjo_cli_kit::process::Process;
 use kanjo_harness::RunningProcess;
 use serde_json::Value;
 use std::path::Path;
@@ -240,4 +241,36 @@ fn a_ledger_written_with_library_cryptography_resumes_with_simd() {
         node.args(["node", "--data", "ledger"]).env("KANJO_CRYPTO", "fast").current_dir(at);
     let refused = refused.output().expect("runs");
     assert!(text(&refused.stderr).contains("it must be simd or library"), "{refused:?}");
+}
+
+#[test]
+fn the_program_of_cargo_run_calls_itself_kanjo_and_finds_the_others() {
+    assert!(kanjo_testing::binaries::services().is_file());
+    for command in ["pay", "bank serve", "sql", "bench"] {
+        let mut help = Command::new(env!("CARGO_BIN_EXE_kanjo-cli"));
+        let help = text(&help.args(command.split(' ')).arg("--help").output().unwrap().stdout);
+        assert!(help.contains(&format!("Usage: kanjo {command} ")), "{help}");
+    }
+}
+
+#[test]
+fn dev_and_cluster_dev_say_so_if_kanjo_home_takes_their_keys_elsewhere() {
+    for command in [
+        "dev --data ledger --no-sql --no-wallets --listen 127.0.0.1:0",
+        "cluster dev --dir ledger --nodes 1 --no-gateway",
+    ] {
+        for (home, is_elsewhere) in [("leftover", true), ("./ledger/home", false)] {
+            let directory = tempfile::tempdir().unwrap();
+            let (at, log) = (directory.path(), directory.path().join("log"));
+            let mut dev = Command::new(kanjo_harness::program());
+            dev.arg("--json").args(command.split(' ')).current_dir(at).env("KANJO_HOME", home);
+            let mut dev = Process::spawn(command, dev, Some(&log)).unwrap();
+            dev.wait_ready(kanjo_harness::WAIT_TIMEOUT).unwrap();
+            RunningProcess::from(dev).terminate();
+            assert!(at.join(home).join("keys/operator.json").is_file(), "{command}");
+            let log = std::fs::read_to_string(log).unwrap();
+            let note = format!("keys and names are in {home}, not in ledger/home");
+            assert_eq!(log.contains(&note), is_elsewhere, "{command}: {log}");
+        }
+    }
 }

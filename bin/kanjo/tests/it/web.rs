@@ -64,7 +64,7 @@ fn a_server_without_the_application_says_how_to_get_it() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let gateway = runtime.block_on(kanjo_gateway::start(config)).unwrap();
     let page = fetch(&gateway.url(), "/", &[]);
-    assert!(page.starts_with("HTTP/1.1 200") && page.contains("cargo xtask web"), "{page}");
+    assert!(page.starts_with("HTTP/1.1 200") && page.contains("--web DIR"), "{page}");
 }
 
 #[test]

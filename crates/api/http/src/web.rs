@@ -165,6 +165,7 @@ fn accepts_gzip(request: &Request) -> bool {
 }
 
 fn placeholder() -> Bytes {
+    let advice = kanjo_runtime::origin::Origin::current().web_advice();
     let page = html! { (DOCTYPE) html lang="en" {
         head {
             meta charset="utf-8";
@@ -174,12 +175,8 @@ fn placeholder() -> Bytes {
         }
         body { main {
             h1 { "Kanjo is running" }
-            p { "The explorer, console and wallet are not installed. In a checkout, with Node.js:" }
-            ul {
-                li { code { "cargo xtask dev" } " builds them and starts a development ledger, or" }
-                li { code { "cargo xtask web" } " builds them for the next start of this server." }
-            }
-            p { "To serve a build from another place, pass " code { "--web DIR" } "." }
+            p { "The explorer, console and wallet are not installed." }
+            p { "To add them, " (advice) ". Then restart this server." }
             p { a href="/docs" { "API reference" } }
         } }
     } };

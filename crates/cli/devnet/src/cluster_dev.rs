@@ -7,11 +7,11 @@
 //! ```
 //! Each child exits when its stdin closes, so no child outlives this process, even if it is killed.
 
+use crate::home::with_development_home;
 use crate::launch::{Binaries, Cluster, Member};
 use clap::Args;
 use kanjo_cli_kit::context::{Context, NODE_DEFAULT};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::home::Home;
 use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::parse::parse_listen;
 use kanjo_cli_kit::process::{Process, gateway_command};
@@ -46,8 +46,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[command(
     after_help = "Example:\n  kanjo cluster dev --nodes 3\n  kanjo cluster dev --nodes 3 --copies 2\n\n\
     The first run creates a cluster with open registration and an unencrypted operator key.\n\
-    Later runs resume it. Keys and names are stored in DIR/home, node logs in\n\
-    DIR/NODE/node.log. Ctrl-C stops all processes cleanly."
+    Later runs resume it. Keys and names are stored in DIR/home, unless --home or KANJO_HOME is\n\
+    set. Node logs are in DIR/NODE/node.log. Ctrl-C stops all processes cleanly."
 )]
 pub struct DevArgs {
     /// Number of executor nodes.
@@ -87,8 +87,7 @@ pub fn run(ctx: &Context, args: &DevArgs) -> CliResult {
     log_to_stderr();
     let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
     let binaries = Binaries::find(Some(own), args.sentinel.clone())?;
-    let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.dir.join("home")) };
-    let ctx = &ctx.with_home(home);
+    let ctx = &with_development_home(ctx, &args.dir);
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let mut cluster = Cluster::open(&member_dirs(&args.dir), &binaries)?;
     let is_new = cluster.members.is_empty();

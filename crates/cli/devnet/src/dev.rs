@@ -1,12 +1,13 @@
 //! `kanjo dev`: runs a single-node development ledger on this machine.
 
 use crate::demo::sample::{EMONEY, Sample};
+use crate::home::with_development_home;
 use clap::Args;
 use kanjo_cli_kit::connect::admin_client;
 use kanjo_cli_kit::context::{Context, NODE_DEFAULT};
 use kanjo_cli_kit::error::CliResult;
-use kanjo_cli_kit::external::{BUILD_COMMAND, Binary};
-use kanjo_cli_kit::home::{AddressBook, Home};
+use kanjo_cli_kit::external::Binary;
+use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::output::text::{bold, dim, grouped, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::log_to_stderr;
@@ -20,6 +21,7 @@ use kanjo_cli_operate::sign_up::development_sponsor;
 use kanjo_cli_operate::split::SplitArgs;
 use kanjo_cli_operate::web::{WebApp, browser_url};
 use kanjo_node::RunningNode;
+use kanjo_runtime::origin::Origin;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -32,7 +34,8 @@ const TREASURY: &str = "JPY=1000000";
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo dev\n  kanjo dev --sample\n\n\
     The first run creates a ledger with open registration and an unencrypted operator key. Later\n\
-    runs resume it. Keys and names are stored in DIR/home. Ctrl-C stops the node cleanly.")]
+    runs resume it. Keys and names are stored in DIR/home, unless --home or KANJO_HOME is set.\n\
+    Ctrl-C stops the node cleanly.")]
 pub struct DevArgs {
     /// Data directory.
     #[arg(long, value_name = "DIR", default_value = "./kanjo-dev")]
@@ -61,8 +64,7 @@ pub fn dev(ctx: &Context, args: &DevArgs) -> CliResult {
     let mut config = args.listen.config(&args.data, args.listen.listen)?;
     args.split.for_development().apply(&mut config);
     let mut sql = args.sql.listen(ctx, &args.data)?.of_single_node();
-    let home = if ctx.home_given { ctx.home.clone() } else { Home::new(args.data.join("home")) };
-    let ctx = &ctx.with_home(home);
+    let ctx = &with_development_home(ctx, &args.data);
     if sql.is_local() {
         sql.act_for(&ctx.home);
     }
@@ -114,7 +116,8 @@ fn start_wallets(
     if args.no_wallets {
         return Ok(None);
     } else if !is_asked_for && Binary::Services.path().is_err() {
-        note(&format!("note: no Wallets Manager: to add it, run '{BUILD_COMMAND}' and restart"));
+        let advice = Origin::current().programs_advice();
+        note(&format!("note: no Wallets Manager: to add it, {advice}, and restart"));
         return Ok(None);
     }
     let options = Vec::from_iter(is_new.then(|| format!("--fund={TREASURY}")));
@@ -145,12 +148,14 @@ fn announce(
     is_new: bool,
 ) {
     let api = node.url().to_owned();
+    let origin = Origin::current();
     if ctx.json {
         let json = json!({
             "address": node.address().to_string(), "api": api, "chain": node.chain(),
             "height": node.height(), "data": args.data, "home": ctx.home.directory(),
             "web": has_web.then(|| browser_url(&api)), "sample": args.sample,
-            "new": is_new, "sql": sql.url(), "sql_build_command": sql.build_command(),
+            "new": is_new, "sql": sql.url(),
+            "sql_build_command": origin.build_command().filter(|_| sql.is_not_built()),
             "wallets": wallets.map(|it| &it.url),
             "wallets_key_file": wallets.map(|it| &it.key_file),
         });
@@ -170,7 +175,7 @@ fn announce(
     if has_web {
         say!("  browser   {}, for the explorer, console and wallet", bold(&browser_url(&api)));
     } else {
-        say!("  browser   not built; to add it, run 'cargo xtask web' and restart");
+        say!("  browser   missing; to add it, {}, and restart", origin.web_advice());
     }
     say!("  API       {api}/v1, described at {api}/v1/openapi.json");
     say!("  Ethereum  {api}/v1/eth, the JSON-RPC URL for ethers, viem and Foundry");
@@ -181,8 +186,8 @@ fn announce(
     if let Some(url) = sql.url() {
         say!("  SQL       {url}, for psql and other clients");
     }
-    if let Some(command) = sql.build_command() {
-        say!("  SQL       not built; to add it, run '{command}' and restart");
+    if sql.is_not_built() {
+        say!("  SQL       missing; to add it, {}, and restart", origin.programs_advice());
     }
     say!("  chain     {}", node.chain());
     say!("  operator  an unencrypted key in {}/keys", ctx.home.directory().display());

@@ -7,6 +7,7 @@
 //! | `launch` | a cluster's nodes and sentinels as child processes |
 //! | `load` | the load generator |
 //! | `demo` | `kanjo demo`, and the sample economy |
+//! | `home` | the home directory of a development ledger |
 //! | `dev` | `kanjo dev` |
 //! | `cluster_dev` | `kanjo cluster dev` |
 #![forbid(unsafe_code)]
@@ -14,5 +15,6 @@
 pub mod cluster_dev;
 pub mod demo;
 pub mod dev;
+mod home;
 pub mod launch;
 pub mod load;

@@ -5,14 +5,11 @@
 
 use crate::error::{CliError, CliResult};
 use clap::Args;
+use kanjo_runtime::origin::Origin;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::Command;
-
-/// The command that builds every [`Binary`] in the profile of the running one.
-pub const BUILD_COMMAND: &str =
-    if cfg!(debug_assertions) { "cargo build" } else { "cargo build --release" };
 
 /// A binary of a Kanjo installation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +42,7 @@ impl Binary {
     /// Returns the path of this binary, next to the running one.
     ///
     /// # Errors
-    /// `not_built` if it is not there. The hint is the command that builds it.
+    /// `not_built` if it is not there. The hint says how to get it.
     pub fn path(self) -> CliResult<PathBuf> {
         let own = std::env::current_exe().map_err(|error| CliError::new("binary", error))?;
         let path = own.with_file_name(self.name());
@@ -53,7 +50,7 @@ impl Binary {
             return Ok(path);
         }
         Err(CliError::new("not_built", format!("{} does not exist", path.display()))
-            .hint(format!("install it there from the same release, or build it: {BUILD_COMMAND}")))
+            .hint(Origin::current().programs_advice()))
     }
 
     /// Replaces this process with the binary, passing on the whole command line.

@@ -3,6 +3,7 @@
 use clap::Args;
 use kanjo_cli_kit::error::{CliError, CliResult};
 pub use kanjo_gateway::WebApp;
+use kanjo_runtime::origin::Origin;
 use std::path::PathBuf;
 
 /// Where the web application is.
@@ -28,7 +29,7 @@ impl WebArgs {
         let app = directory.map_or(Ok(WebApp::default()), |directory| {
             WebApp::load(&directory).map_err(|error| {
                 CliError::new("web", error)
-                    .hint("build it with 'cargo xtask web'; it is in web/dist")
+                    .hint(format!("to get it, {}", Origin::current().web_advice()))
             })
         })?;
         self.wallets_url.iter().try_for_each(|origin| app.set_wallets(origin))?;

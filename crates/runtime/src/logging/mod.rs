@@ -5,6 +5,7 @@
 
 mod rate_limit;
 
+use crate::origin::Origin;
 use rate_limit::{RateLimiter, SUMMARY_TARGET, WINDOW};
 use std::io::{self, IsTerminal as _};
 use tracing::Dispatch;
@@ -71,7 +72,8 @@ pub fn warn_if_debug_build() {
     if cfg!(debug_assertions) {
         tracing::warn!(
             event = "debug_build",
-            "this is a debug build, which is slow; for production, use 'cargo build --release'"
+            "this is a debug build, which is slow; for production, {}",
+            Origin::current().release_advice()
         );
     }
 }

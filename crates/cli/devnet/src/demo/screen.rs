@@ -5,10 +5,12 @@ use crate::load::{Outcome, cores};
 use indicatif::{ProgressBar, ProgressStyle};
 use kanjo_api::{HistoryPage, TokenView};
 use kanjo_cli_commands::accounts::wallet::history_table;
+use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::format;
 use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, short};
 use kanjo_cli_kit::say;
 use kanjo_node::RunningNode;
+use kanjo_runtime::origin::Origin;
 use kanjo_types::WalletId;
 use std::time::Duration;
 
@@ -114,7 +116,11 @@ impl Screen {
         );
         say!("  {}", dim(&how));
         if cfg!(debug_assertions) {
-            say!("  This is a debug build. A release build is faster: cargo run --release -- demo");
+            let advice = match Origin::current() {
+                Origin::Checkout => "cargo run --release -- demo",
+                origin @ Origin::Installed => origin.release_advice(),
+            };
+            say!("  This is a debug build. A release build is faster: {advice}");
         }
         if outcome.failed > 0 {
             say!("  {} {} payments failed", red("✗"), grouped(outcome.failed));
@@ -157,7 +163,10 @@ impl Screen {
         let (zone, netting) = (format!("{program} zone demo"), format!("{program} netting demo"));
         say!("  {}     a bank's deposit money buys goods on another ledger", bold(&zone));
         say!("  {}  four banks settle without a clearing house", bold(&netting));
-        say!("  {}", dim("They need the other binaries, which 'cargo build' builds."));
+        if Binary::Lab.path().is_err() {
+            let advice = Origin::current().programs_advice();
+            say!("  {}", dim(&format!("They need the other programs: {advice}.")));
+        }
         say!();
     }
 }

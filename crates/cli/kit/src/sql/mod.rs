@@ -17,7 +17,7 @@ pub use args::{ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, PORT_DEFAULT
 
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
-use crate::external::{BUILD_COMMAND, Binary};
+use crate::external::Binary;
 use crate::home::Home;
 use control::{LimitArgs, WorkerConfig, WorkerRole};
 use kanjo_auth::{AuthDir, LocalApi, PlannerAddress};
@@ -101,10 +101,10 @@ impl Sql {
         self.address().map(|address| format!("postgresql://{address}/kanjo"))
     }
 
-    /// Returns the command that builds the SQL server, if only that is missing.
+    /// Returns whether SQL is disabled only because `kanjo-sql` is missing.
     #[must_use]
-    pub fn build_command(&self) -> Option<&'static str> {
-        self.is_not_built.then_some(BUILD_COMMAND)
+    pub fn is_not_built(&self) -> bool {
+        self.is_not_built
     }
 
     /// Returns the node's handle for relaying planning requests, if SQL is enabled.
