@@ -258,6 +258,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn cargo_install_gives_the_programs_of_the_archive() {
+        let workspace = crate::workspace::Workspace::load().unwrap();
+        let targets = &workspace.package("kanjo").unwrap().targets;
+        let binaries = targets.iter().filter(|target| target.kind == ["bin"]);
+        let installed = BTreeSet::from_iter(binaries.map(|target| target.name.as_str()));
+        assert_eq!(installed, BTreeSet::from(PROGRAMS));
+
+        let page = fs::read_to_string(workspace_root().join("docs/operating/install.md")).unwrap();
+        let sentence = page.split_once("five programs:").unwrap().1.split_once('.').unwrap().0;
+        assert_eq!(BTreeSet::from_iter(sentence.split('`').skip(1).step_by(2)), installed);
+    }
+
+    #[test]
     fn a_link_to_a_file_that_does_not_ship_becomes_its_path() {
         let convert = |markdown| without_source_links(Path::new("docs/start.md"), markdown);
         let kept = "[a](../spec/README.md) [b](#y) [c](https://example.org) `[d](../xtask)`";

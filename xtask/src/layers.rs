@@ -145,6 +145,20 @@ mod tests {
         );
     }
 
+    /// The package `kanjo` depends on everything, so [`FORBIDDEN`] holds for a program only if that
+    /// calls no other library than its own.
+    #[test]
+    fn each_program_calls_only_its_own_library() {
+        let sources = crate::process::workspace_root().join("bin/kanjo-programs/src/bin");
+        for program in crate::compile::PROGRAMS {
+            let source = std::fs::read_to_string(sources.join(format!("{program}.rs"))).unwrap();
+            let words = source.split(|c: char| !c.is_alphanumeric() && c != '_');
+            let crates = words.filter(|it| it.starts_with("kanjo_") && *it != "kanjo_cli_kit");
+            let own = if program == "kanjo" { "kanjo-cli" } else { program };
+            assert_eq!(Vec::from_iter(crates), [own.replace('-', "_")]);
+        }
+    }
+
     #[test]
     fn a_crate_outside_the_layers_is_reported() {
         assert_eq!(

@@ -160,7 +160,9 @@ fn the_archive_is_reproducible_and_runs_under_systemd() {
     assert_sbom_lists_what_ships(&root.join("root"), &sums);
 
     let machine = Machine::boot(&root);
-    for block in read("docs/operating/install.md").split("```sh\n").skip(1) {
+    let page = read("docs/operating/install.md");
+    // `testing/install.sh` runs the other way to install.
+    for block in page.split("```sh\n").skip(1).filter(|it| !it.starts_with("cargo install ")) {
         machine.sh(block.split("```").next().unwrap());
     }
     machine.sh("grep -q 'Pay from one wallet' /usr/local/share/man/man1/kanjo-pay.1");
