@@ -191,6 +191,7 @@ make_release() {
     cp -rL "$bin"/{kanjo,kanjo-services,kanjo-sql,web} "$1/kanjo/bin"
     cp "$3" "$1/kanjo/bin/kanjo-sentinel"
     cp -rL deploy "$1/kanjo"
+    "$bin/kanjo" --version | sed -E 's/.*protocol version ([0-9]+).*/protocol \1/' > "$1/kanjo/MANIFEST"
     echo "$2" >> "$1/kanjo/bin/kanjo"
     deploy/images/build.sh "$1/kanjo/bin" "$2" "$1"
     import_images "$1"

@@ -12,7 +12,7 @@ import { type ChainId, Genesis, RowKey, Table, TransactionId, WalletId } from ".
 import { Address, BridgeDirection, BridgeId, type Direction, type FreezeView, Hash } from "./ledger.js";
 import type { Money, Token, TokenInput } from "./money.js";
 import { boundsOf } from "./period.js";
-import { chainId, GENESIS_VERSION } from "./proof/light-client.js";
+import { chainId, STARTING_PROTOCOLS } from "./proof/light-client.js";
 import { storageKey, tokenKey, transferKey } from "./proof/row-key.js";
 import { ensure } from "./proof/rows.js";
 import { parsePolicy, type Verified } from "./proof/verify.js";
@@ -81,8 +81,8 @@ const SupportedGenesis: Codec<Genesis> = {
   ...Genesis,
   parse(json) {
     const version = (json as Partial<Genesis> | null)?.version;
-    if (typeof version === "number" && version !== GENESIS_VERSION)
-      throw new UnsupportedGenesisError(version, GENESIS_VERSION);
+    if (typeof version === "number" && !STARTING_PROTOCOLS.has(version))
+      throw new UnsupportedGenesisError(version, [...STARTING_PROTOCOLS.keys()]);
     return Genesis.parse(json);
   },
 };

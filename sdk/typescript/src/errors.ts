@@ -44,9 +44,9 @@ export class UnsupportedGenesisError extends KanjoError {
   constructor(
     /** The version of the ledger's genesis. */
     readonly version: number,
-    supported: number,
+    supported: readonly number[],
   ) {
-    const problem = `The ledger's genesis has version ${version}, and this SDK reads only version ${supported}.`;
+    const problem = `The ledger's genesis has version ${version}, and this SDK reads versions ${supported.join(", ")}.`;
     super("unsupported_format", `${problem} Use the SDK of the build that created the ledger.`);
   }
 }

@@ -1986,7 +1986,7 @@ export const Restore: c.Codec<Restore> = c.struct({ timeline: c.u64, height: c.u
 export type Status = {
   /** Version of the node software. */
   version: string;
-  /** Version of the genesis. A client that reads another version must not use this node. */
+  /** Version of the genesis. A client that does not read this version must not use this node. */
   genesis_version: number;
   /** Name of the ledger. */
   ledger: string;

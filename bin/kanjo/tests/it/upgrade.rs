@@ -1,6 +1,8 @@
 //! `kanjo upgrade` on plain hosts, which are directories here, and the activation of a protocol
 //! version. The suites `deploy` and `kubernetes` run the command under systemd and through Helm.
 
+mod from_release;
+
 use kanjo_api::SubmitOutcome;
 use kanjo_harness::load::Load;
 use kanjo_harness::{Harness, RunningProcess, program, sentinel, wait};
@@ -9,6 +11,7 @@ use kanjo_types::protocol;
 use serde_json::{Value, json};
 use std::process::Command;
 use std::sync::atomic::Ordering;
+use std::thread::ScopedJoinHandle;
 use tempfile::TempDir;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -47,7 +50,12 @@ impl Site {
     fn sh(&self, script: &str) -> String {
         let sign = concat!(env!("CARGO_MANIFEST_DIR"), "/../../testing/sign-release.sh");
         let mut shell = Command::new("bash");
-        shell.args(["-euc", script]).current_dir(&self.dir).env("SIGN", sign);
+        let manifest =
+            format!("manifest() {{ printf 'protocol {}\\nMANIFEST\\n'; }}", protocol::NEWEST);
+        shell
+            .args(["-euc", &format!("{manifest}\n{script}")])
+            .current_dir(&self.dir)
+            .env("SIGN", sign);
         crate::deploy::run(shell.env("KANJO", program()).env("SENTINEL", sentinel()))
     }
 
@@ -66,7 +74,11 @@ impl Site {
 
     /// Returns the state in which an upgrade ends, or `error` and its code.
     fn upgrade(&self, release: &str, args: &[&str]) -> String {
-        let output = self.command(release, args).output().unwrap();
+        Self::outcome(self.command(release, args))
+    }
+
+    fn outcome(mut upgrade: Command) -> String {
+        let output = upgrade.output().unwrap();
         let json: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
         eprintln!("{}{json}", String::from_utf8_lossy(&output.stderr));
         assert!(json["error"]["transaction"].is_null(), "an upgrade is safe to repeat");
@@ -90,10 +102,17 @@ impl Site {
 
     /// Runs a command of the new release, and returns its output.
     fn next_release(&self, args: &[&str]) -> Value {
-        let old = self.harness.command_to(&self.harness.apis.join(","), args);
-        let mut command = Command::new(self.dir.path().join("new/kanjo/bin/kanjo"));
-        let output = command.args(old.get_args()).env(protocol::TEST_VARIABLE, "1").output();
+        let mut command =
+            self.by("new", &self.harness.command_to(&self.harness.apis.join(","), args));
+        let output = command.env(protocol::TEST_VARIABLE, "1").output();
         serde_json::from_slice(&output.unwrap().stdout).unwrap()
+    }
+
+    /// Returns the same command, run with the program of `release`.
+    fn by(&self, release: &str, command: &Command) -> Command {
+        let mut other = Command::new(self.dir.path().join(release).join("kanjo/bin/kanjo"));
+        other.args(command.get_args()).current_dir(&self.dir);
+        other
     }
 
     /// Returns the status code and the body of a member's readiness probe.
@@ -289,7 +308,11 @@ fn a_backup_or_file_of_another_release_gets_advice_that_works() {
 
 /// Submits a payment in the format of the test version, and returns whether it was accepted.
 fn pay_in_next_format(load: &Load) -> bool {
-    match load.submit_in_version(protocol::TEST) {
+    pay_in_format(load, protocol::TEST)
+}
+
+fn pay_in_format(load: &Load, version: u8) -> bool {
+    match load.submit_in_version(version) {
         Err(error) if error.code() == Some("unsupported_version") => false,
         Ok(SubmitOutcome::Recorded { result, .. }) if result.is_ok() => true,
         other => panic!("{other:?}"),
@@ -298,9 +321,13 @@ fn pay_in_next_format(load: &Load) -> bool {
 
 /// Asserts that a shell command fails because the ledger needs a newer release.
 fn assert_too_old(site: &Site, command: &str) {
+    assert_lacks_protocol(site, command, protocol::TEST);
+}
+
+fn assert_lacks_protocol(site: &Site, command: &str, version: u8) {
     let output = site.sh(&format!("if timeout 80 {command} 2>&1; then exit 1; fi"));
-    let expected = "this ledger has activated protocol version 255";
-    assert!(output.contains(expected) && !output.contains("first error"), "{command}: {output}");
+    let expected = format!("this ledger has activated protocol version {version}");
+    assert!(output.contains(&expected) && !output.contains("first error"), "{command}: {output}");
 }
 
 #[test]
@@ -317,7 +344,8 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
         // A node that serves SQL itself creates the API key that another SQL server needs.
         node.args(is_next.then_some("--sql=127.0.0.1:0"));
         node.current_dir(&site.dir).envs(is_next.then_some((protocol::TEST_VARIABLE, "1")));
-        let (node, newest) = (RunningProcess::start(node), if is_next { 255 } else { 1 });
+        let (node, newest) =
+            (RunningProcess::start(node), if is_next { protocol::TEST } else { protocol::NEWEST });
         wait("it is announced", || site.harness.status(0)["nodes"][0]["protocol"] == newest);
         node
     };
@@ -464,6 +492,21 @@ fn the_next_protocol_version_is_activated(site: &Site, load: &Load) {
     assert_eq!(site.harness.status(0)["suspicions"].to_string().matches("vote at").count(), 0);
 }
 
+fn pay_until_finished(load: &Load, operator: &ScopedJoinHandle<'_, ()>) {
+    load.run(|| {
+        // At full speed, the unoptimised build would never catch up.
+        std::thread::sleep(std::time::Duration::from_millis(150));
+        operator.is_finished()
+    });
+}
+
+fn assert_nothing_is_lost(harness: &Harness, load: &Load) {
+    let paid = load.paid.load(Ordering::Relaxed).to_string();
+    eprintln!("{paid} payments");
+    wait("no payment is lost or doubled", || (0..3).all(|at| harness.balance(at) == paid));
+    harness.assert_identical(0, 3);
+}
+
 #[test]
 #[ignore = "slow: cargo xtask e2e upgrade"]
 fn no_payment_fails_during_an_upgrade_to_the_next_protocol_version_or_its_rollback() {
@@ -474,6 +517,7 @@ fn no_payment_fails_during_an_upgrade_to_the_next_protocol_version_or_its_rollba
         strip {old,new}/kanjo/bin/kanjo*
         echo >> new/kanjo/bin/kanjo
         touch {old,new}/kanjo/bin/{kanjo-services,kanjo-sql,web/index.html}
+        manifest > old/kanjo/MANIFEST
         printf 'protocol 255\nMANIFEST\n' > new/kanjo/MANIFEST
         $SIGN new $($KANJO --version | cut -d ' ' -f 2)");
     let alice = site.start(&NAMES);
@@ -489,16 +533,9 @@ fn no_payment_fails_during_an_upgrade_to_the_next_protocol_version_or_its_rollba
             an_interrupted_upgrade_continues(&site);
             the_next_protocol_version_is_activated(&site, &load);
         });
-        load.run(|| {
-            // At full speed, the unoptimised build would never catch up.
-            std::thread::sleep(std::time::Duration::from_millis(150));
-            operator.is_finished()
-        });
+        pay_until_finished(&load, &operator);
     });
-    let paid = load.paid.load(Ordering::Relaxed).to_string();
-    eprintln!("{paid} payments");
-    wait("no payment is lost or doubled", || (0..3).all(|at| harness.balance(at) == paid));
-    harness.assert_identical(0, 3);
+    assert_nothing_is_lost(harness, &load);
     // The audit executes each block under the rules of its own time.
     let data = harness.dir.join("c").display().to_string();
     assert_eq!(site.next_release(&["verify", "--data", &data])["ok"], true);

@@ -14,7 +14,7 @@ use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use kanjo_runtime::backoff::{Backoff, jitter, transfer_time};
 use kanjo_types::ChainId;
-use kanjo_types::genesis::{self, GENESIS_VERSION, UnsupportedGenesis};
+use kanjo_types::genesis;
 use kanjo_types::invariant::guaranteed;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -380,8 +380,7 @@ impl Transport {
         }
         let identity: Identity = serde_json::from_slice(status).unwrap_or_default();
         let version = match identity.genesis_version {
-            Some(GENESIS_VERSION) => Ok(()),
-            Some(version) => Err(UnsupportedGenesis { version }),
+            Some(version) => genesis::starting_protocol(version).map(drop),
             // The first builds state their version only in the genesis, which can be large.
             None => genesis::check_version(&self.call(self.plain_query(address, "/v1/genesis"))?),
         };

@@ -148,8 +148,16 @@ impl ClusterStatus {
     /// one than the active.
     #[must_use]
     pub fn next_protocol(&self) -> Option<u8> {
-        let present = self.nodes.iter().filter(|node| node.status != MemberStatus::Removed);
-        present.map(|node| node.protocol).min().filter(|common| *common > self.protocol)
+        self.present().map(|node| node.protocol).min().filter(|common| *common > self.protocol)
+    }
+
+    /// Returns the members that keep protocol `version` from being activated.
+    pub fn lacking_protocol(&self, version: u8) -> impl Iterator<Item = &NodeView> {
+        self.present().filter(move |node| node.protocol < version)
+    }
+
+    fn present(&self) -> impl Iterator<Item = &NodeView> {
+        self.nodes.iter().filter(|node| node.status != MemberStatus::Removed)
     }
 
     /// Returns whether the member votes on blocks according to the ledger, and whether it is a Raft

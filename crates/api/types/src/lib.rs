@@ -165,7 +165,7 @@ pub fn outcomes_path(ids: &[TransactionId]) -> String {
 pub struct Status {
     /// Version of the node software.
     pub version: String,
-    /// Version of the genesis. A client that reads another version must not use this node.
+    /// Version of the genesis. A client that does not read this version must not use this node.
     pub genesis_version: u8,
     /// Name of the ledger.
     pub ledger: String,

@@ -16,6 +16,7 @@ use crate::membership::{
     Membership, NodeCertificate,
 };
 use crate::policy::Policy;
+use crate::protocol;
 use crate::quorum::{FinalityMode, Quorum, QuorumRules};
 use crate::quota::{QUOTA_MAX, Quotas, Resource};
 use crate::row_key::Links;
@@ -23,23 +24,37 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The current genesis version.
+/// The genesis version of a new ledger, which starts at the newest protocol version.
 ///
-/// Until the first tagged release, formats and rules change in place, and each such change raises
-/// this number. Every data directory, backup and proof belongs to a genesis, so the data of an
-/// earlier build is refused before anything can mistake it for damage.
-pub const GENESIS_VERSION: u8 = 8;
+/// Every data directory, backup and proof belongs to a genesis, so data that this build cannot read
+/// is refused before anything can mistake it for damage.
+pub const GENESIS_VERSION: u8 = GENESIS_VERSION_FIRST + (protocol::NEWEST - protocol::FIRST);
+/// The oldest genesis version that this build reads. Its ledgers start at [`protocol::FIRST`].
+pub const GENESIS_VERSION_FIRST: u8 = 8;
 
-/// A ledger has another genesis version than [`GENESIS_VERSION`].
+/// A ledger's genesis has a version that this build does not read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this ledger was created by {} build of Kanjo: its genesis has version {version}, and this \
-        build reads only version {GENESIS_VERSION}",
+        build reads versions {GENESIS_VERSION_FIRST} to {GENESIS_VERSION}",
     if *version < GENESIS_VERSION { "an earlier" } else { "a later" }
 )]
 pub struct UnsupportedGenesis {
     /// The version in the genesis.
     pub version: u8,
+}
+
+/// Returns the protocol version at which a ledger with this genesis version starts.
+///
+/// # Errors
+/// Returns [`UnsupportedGenesis`] if this build does not read that version.
+pub fn starting_protocol(version: u8) -> Result<u8, UnsupportedGenesis> {
+    match version {
+        GENESIS_VERSION_FIRST..=GENESIS_VERSION => {
+            Ok(protocol::FIRST + (version - GENESIS_VERSION_FIRST))
+        }
+        _ => Err(UnsupportedGenesis { version }),
+    }
 }
 
 /// Checks the version of a genesis in JSON, whatever its other fields are. Call it before parsing,
@@ -53,8 +68,8 @@ pub fn check_version(json: &[u8]) -> Result<(), UnsupportedGenesis> {
         version: u8,
     }
     match serde_json::from_slice(json) {
-        Ok(Versioned { version: GENESIS_VERSION }) | Err(_) => Ok(()),
-        Ok(Versioned { version }) => Err(UnsupportedGenesis { version }),
+        Ok(Versioned { version }) => starting_protocol(version).map(drop),
+        Err(_) => Ok(()),
     }
 }
 
@@ -229,7 +244,7 @@ pub struct GenesisWallet {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(remote = "Self", deny_unknown_fields)]
 pub struct Genesis {
-    /// [`GENESIS_VERSION`].
+    /// The version of this format, which also selects the protocol version of block 0.
     pub version: u8,
     /// Human-readable name of the ledger.
     pub name: String,
@@ -405,9 +420,7 @@ impl Genesis {
     /// # Errors
     /// Returns the first violation.
     pub fn check(&self) -> Result<(), GenesisError> {
-        if self.version != GENESIS_VERSION {
-            return Err(UnsupportedGenesis { version: self.version }.into());
-        }
+        starting_protocol(self.version)?;
         if !(1_000..=604_800_000).contains(&self.rules.replay_window_ms) {
             return Err(GenesisError::ReplayWindow(self.rules.replay_window_ms));
         }
@@ -561,12 +574,14 @@ impl Membership {
     /// Returns the membership of epoch 0, which the genesis defines.
     #[must_use]
     pub fn from_genesis(genesis: &Genesis) -> Self {
+        // No build supports version 0, so nothing executes under a genesis that was not checked.
+        let protocol = starting_protocol(genesis.version).unwrap_or(0);
         let members = genesis.voters.iter().map(|voter| Member {
             certificate: voter.certificate(),
             status: MemberStatus::Voting,
             since_epoch: 0,
             reason: String::new(),
-            protocol: crate::protocol::FIRST,
+            protocol,
         });
         let members: Vec<Member> = members.collect();
         let (finality, size) = (genesis.cluster.finality, Quorum::of(&members));
@@ -578,7 +593,7 @@ impl Membership {
             members,
             measurements: genesis.cluster.measurements.clone(),
             rules: QuorumRules::new(finality, floor, size),
-            protocol: crate::protocol::FIRST,
+            protocol,
             upgrade: None,
         }
     }
@@ -627,6 +642,22 @@ mod tests {
             attestor: None,
         };
         Voter { kind, endpoint: Some(link), ..Voter::standalone(&text("node"), public(number)) }
+    }
+
+    #[test]
+    fn the_version_selects_the_protocol_at_which_a_ledger_starts() {
+        for (version, protocol) in [(8, 1), (9, 2), (GENESIS_VERSION, protocol::NEWEST)] {
+            let genesis = Genesis { version, ..genesis(public(1)) };
+            assert_eq!(genesis.check(), Ok(()));
+            let membership = Membership::from_genesis(&genesis);
+            assert_eq!((membership.protocol, membership.common_protocol()), (protocol, protocol));
+        }
+        for version in [0, 1, 7, GENESIS_VERSION + 1] {
+            let refusal = UnsupportedGenesis { version };
+            assert_eq!(Genesis { version, ..genesis(public(1)) }.check(), Err(refusal.into()));
+            let json = format!(r#"{{"version": {version}, "other": 0}}"#);
+            assert_eq!(check_version(json.as_bytes()), Err(refusal));
+        }
     }
 
     #[test]

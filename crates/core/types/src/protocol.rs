@@ -14,10 +14,11 @@
 //! - The block that activates a version still follows the previous one. An older build can
 //!   therefore execute that block, and stops before the next.
 
-/// The version at which a ledger starts.
+/// The version of release 0.1.0. Its formats and rules never change.
 pub const FIRST: u8 = 1;
-/// The newest version of this release.
-pub const RELEASED: u8 = 1;
+/// The newest version of this build, at which a new ledger starts. No release has it yet, so its
+/// formats and rules may change in place.
+pub const NEWEST: u8 = 2;
 /// A version for testing upgrades, which no release will have. A debug build supports it if the
 /// environment variable [`TEST_VARIABLE`] is set; a release build never does.
 ///
@@ -31,7 +32,7 @@ pub const TEST_VARIABLE: &str = "KANJO_TEST_PROTOCOL";
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this ledger has activated protocol version {0}, but kanjo {release} supports versions up to \
-        {RELEASED}; install a newer release. Nothing is wrong with the data",
+        {NEWEST}; install a newer release. Nothing is wrong with the data",
     release = env!("CARGO_PKG_VERSION")
 )]
 pub struct UnsupportedProtocol(pub u8);
@@ -47,7 +48,7 @@ pub fn newest() -> u8 {
             return TEST;
         }
     }
-    RELEASED
+    NEWEST
 }
 
 /// Checks that this build supports `version`.
@@ -55,7 +56,7 @@ pub fn newest() -> u8 {
 /// # Errors
 /// Returns [`UnsupportedProtocol`] if it does not.
 pub fn check(version: u8) -> Result<(), UnsupportedProtocol> {
-    if (FIRST..=RELEASED).contains(&version) || version == newest() {
+    if (FIRST..=NEWEST).contains(&version) || version == newest() {
         return Ok(());
     }
     Err(UnsupportedProtocol(version))

@@ -20,7 +20,7 @@ from ._transport import Transport, decode
 from .account import Account
 from .errors import FailedError, InvalidArgumentError, KanjoError, Revert, UnsupportedGenesisError
 from .keys import Signer
-from .proof._light_client import GENESIS_VERSION
+from .proof._light_client import STARTING_PROTOCOLS
 from .transaction import Receipt, Transaction, has_results
 
 _BATCH_MAX = 65_536
@@ -32,8 +32,8 @@ _DUPLICATES = {"external_id_taken", "already_captured", "payment_request_paid"}
 
 
 def _check_version(version: int) -> None:
-    if version != GENESIS_VERSION:
-        raise UnsupportedGenesisError(version, GENESIS_VERSION)
+    if version not in STARTING_PROTOCOLS:
+        raise UnsupportedGenesisError(version, list(STARTING_PROTOCOLS))
 
 
 def _supported(genesis: bytes) -> bytes:

@@ -32,10 +32,10 @@ class InvalidArgumentError(KanjoError, ValueError):
 class UnsupportedGenesisError(KanjoError):
     """The ledger was created by a build of Kanjo whose formats this SDK cannot read or sign."""
 
-    def __init__(self, version: int, supported: int) -> None:
+    def __init__(self, version: int, supported: list[int]) -> None:
         super().__init__(
             "unsupported_format",
-            f"the ledger's genesis has version {version}, and this SDK reads only version "
+            f"the ledger's genesis has version {version}, and this SDK reads the versions "
             f"{supported}; use the SDK of the build that created the ledger",
         )
         self.version = version

@@ -3114,7 +3114,7 @@ class GenesisWallet:
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Genesis:
     "The initial state of a ledger and its rules."
-    version: int  # `GENESIS_VERSION`.
+    version: int  # The version of this format, which also selects the protocol version of block 0.
     name: str  # Human-readable name of the ledger.
     time_ms: int  # Time of the genesis block, milliseconds since 1970-01-01 UTC.
     rules: Rules  # The ledger's fixed rules.
@@ -3518,7 +3518,7 @@ class Restore:
 class Status:
     "The status of the node and its ledger."
     version: str  # Version of the node software.
-    genesis_version: int  # Version of the genesis. A client that reads another version must not use this node.
+    genesis_version: int  # Version of the genesis. A client that does not read this version must not use this node.
     ledger: str  # Name of the ledger.
     chain: ChainId  # Chain id.
     height: int  # Height of the latest final block.

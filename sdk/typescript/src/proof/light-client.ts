@@ -14,8 +14,11 @@ import { type ChainId, Genesis, type Hash, Header, SubBlock } from "../ledger.js
 import type { FinalityMode, Member, Membership, MembershipProof, Quorum, SignedHeader, Vote } from "../ledger.js";
 import { checkCreation, ensure } from "./rows.js";
 
-/** The version of the genesis of the ledgers that this SDK can use. */
-export const GENESIS_VERSION = 8;
+/** The genesis versions that this SDK reads, each with the protocol version at which its ledgers start. */
+export const STARTING_PROTOCOLS: ReadonlyMap<number, number> = new Map([
+  [8, 1],
+  [9, 2],
+]);
 
 /** A header whose certificate has been verified. */
 export interface VerifiedHeader {
@@ -75,17 +78,18 @@ function quorumOf({ members, rules: { finality, floor } }: Membership, voters: n
 
 /** Returns epoch 0, after those checks of the genesis on which the meaning of a vote depends. */
 function firstMembership({ version, voters, cluster }: Genesis): Membership {
+  const protocol = STARTING_PROTOCOLS.get(version) ?? 0;
   const members = voters.map(({ name, kind, key, endpoint }): Member => {
     const { key: transport_key = ZERO, address = "", api = "", attestor = null } = endpoint ?? {};
     const certificate = { name, kind, vote_key: key, transport_key, address, api, attestor };
-    return { certificate, status: "voting", since_epoch: 0, reason: "", protocol: 1 };
+    return { certificate, status: "voting", since_epoch: 0, reason: "", protocol };
   });
   const [size, finality] = [count(members), cluster.finality];
   const floor = cluster.floor ?? defaultFloor(finality, size);
   const base = meets(floor, defaultFloor(finality, size)) ? floor : null;
   const isDistinct = (field: "name" | "key") => new Set(voters.map((voter) => voter[field])).size === voters.length;
   const isValidFloor = floor.executors >= 1 && floor.executors <= floor.signers && meets(size, floor);
-  ensure(version === GENESIS_VERSION, "genesis", "the ledger was created by another build of Kanjo");
+  ensure(STARTING_PROTOCOLS.has(version), "genesis", "the ledger was created by another build of Kanjo");
   ensure(isDistinct("name") && isDistinct("key"), "genesis", "two voters have the same name or key");
   ensure(
     voters.every(({ key }) => isStrongKey(key)),
@@ -95,7 +99,7 @@ function firstMembership({ version, voters, cluster }: Genesis): Membership {
   ensure(isValidFloor && (finality === "majority" || base), "genesis", "the quorum floor does not fit the voters");
   const links = { version: 0, previous: ZERO, transaction: ZERO };
   const rules = { finality, floor, base };
-  return { epoch: 0, links, height: 0, members, measurements: cluster.measurements, rules, protocol: 1, upgrade: null };
+  return { epoch: 0, links, height: 0, members, measurements: cluster.measurements, rules, protocol, upgrade: null };
 }
 
 function checkOrder(votes: Vote[]): void {

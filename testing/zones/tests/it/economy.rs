@@ -6,6 +6,7 @@ use kanjo_proof::merkle;
 use kanjo_proof::payment::PaymentEvidence;
 use kanjo_proof::proof::ProvenReceipt;
 use kanjo_types::books::ImportedEntry;
+use kanjo_types::genesis::{GENESIS_VERSION, Genesis};
 use kanjo_types::interbank::{InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::interest::{DayCount, InterestPeriod, InterestTerms, Rounding};
 use kanjo_types::journal::{self, PostingIndex, StateJournal};
@@ -297,9 +298,13 @@ pub fn create_token(chain: &mut Chain, symbol: &str, policy: Policy, holders: &[
 impl Economy {
     /// Registers the zones with each other, and allows and mirrors both tokens.
     pub fn new(voters: u16, slots: u32) -> Self {
-        let mut fz =
-            Chain::new(genesis("financial", voters, "PLAIN", &HOLDERS.map(|it| (it, FUNDS))));
-        let mut bz = Chain::new(genesis("retail", voters, "GOODS", &[(MAKER, FUNDS)]));
+        Self::with_genesis_version(GENESIS_VERSION, voters, slots)
+    }
+
+    pub fn with_genesis_version(version: u8, voters: u16, slots: u32) -> Self {
+        let chain = |genesis| Chain::new(Genesis { version, ..genesis });
+        let mut fz = chain(genesis("financial", voters, "PLAIN", &HOLDERS.map(|it| (it, FUNDS))));
+        let mut bz = chain(genesis("retail", voters, "GOODS", &[(MAKER, FUNDS)]));
         let policies = (policy(&fz), policy(&bz));
         create_token(&mut fz, "YEN", policies.0, &HOLDERS);
         create_token(&mut bz, "TICKET", policies.1, &[MAKER]);

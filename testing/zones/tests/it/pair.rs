@@ -60,7 +60,11 @@ impl Pair {
 
     /// Returns zones in which `ann` has charged all her funds. No packet is in flight.
     pub fn funded(slots: Option<u32>) -> Self {
-        let mut zones = Economy::new(4, slots.unwrap_or(SLOTS_MAX));
+        Self::charged(Economy::new(4, slots.unwrap_or(SLOTS_MAX)))
+    }
+
+    /// Like [`Self::funded`], in the given zones.
+    pub fn charged(mut zones: Economy) -> Self {
         zones.ok(Financial, &["ann"], zones.bind("ann", PLAIN));
         zones.ok(Financial, &["ann"], zones.charge("ann", PLAIN, FUNDS));
         zones.sync();

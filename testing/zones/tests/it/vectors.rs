@@ -1,8 +1,11 @@
 //! `spec/vectors/zones.json`: derived ids, packets with their commitments, and evidence.
 
-use crate::pair::BOTH;
+use crate::economy::Economy;
+use crate::pair::{BOTH, Pair};
 use kanjo_proof::evidence::Misbehaviour;
+use kanjo_types::genesis::GENESIS_VERSION_FIRST;
 use kanjo_types::zone::binding::{ZoneTotals, mirror_user, mirror_wallet, zone_wallet};
+use kanjo_types::zone::client::SLOTS_MAX;
 use kanjo_types::zone::order::Payee;
 use kanjo_types::zone::packet::{Acknowledgement, Packet, acknowledgement_commitment};
 use kanjo_types::zone::payload::{
@@ -77,7 +80,8 @@ pub fn derived(packet: &Packet, acknowledgement: &Acknowledgement) -> Value {
 }
 
 fn evidence() -> Value {
-    let mut pair = crate::pair::Pair::funded(None);
+    let mut pair =
+        Pair::charged(Economy::with_genesis_version(GENESIS_VERSION_FIRST, 4, SLOTS_MAX));
     pair.business.next_epoch();
     pair.order(2);
     let (host, peer) = (&pair.financial, &pair.business);

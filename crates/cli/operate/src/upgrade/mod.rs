@@ -260,7 +260,12 @@ impl Upgrade<'_> {
                 .hint("upgrade to the previous release, with --allow-downgrade"));
         }
         let (Rollout { platform, targets, .. }, active) = (&self.rollout, before.protocol);
-        if !self.args.rollback || active == kanjo_types::protocol::FIRST {
+        // Every release that has run a ledger supports the version at which that started.
+        let is_initial = || {
+            let genesis_version = self.rollout.client.status()?.genesis_version;
+            CliResult::Ok(kanjo_types::genesis::starting_protocol(genesis_version)? == active)
+        };
+        if !self.args.rollback || is_initial()? {
             return Ok(());
         }
         for target in targets {

@@ -6,6 +6,7 @@
 use crate::language;
 
 use kanjo_types::outcome::{Refusal, ResultCode};
+use kanjo_types::protocol;
 use language::{NOT_COVERED_BY_SCENARIOS, play, scenarios};
 use std::collections::BTreeSet;
 
@@ -46,6 +47,22 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     let codes = results.map(|code| code.code()).chain(refusals.map(|code| code.code()));
     let missing: Vec<&str> = codes.filter(|code| !seen.contains(*code)).collect();
     assert!(missing.is_empty(), "no scenario covers {missing:?}");
+}
+
+/// A scenario that holds under only one version names it, and then runs under that.
+#[test]
+fn all_scenarios_pass_under_every_earlier_protocol_version() {
+    for version in protocol::FIRST..protocol::NEWEST {
+        let fails = |scenario: &&language::Scenario| {
+            std::panic::catch_unwind(|| {
+                let mut state = language::ScenarioState::new();
+                state.start_at_protocol(version);
+                language::play_on(state, scenario)
+            })
+            .is_err()
+        };
+        assert_eq!(scenarios().iter().filter(fails).count(), 0, "version {version}: see above");
+    }
 }
 
 #[test]

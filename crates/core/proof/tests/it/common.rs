@@ -7,7 +7,9 @@ use kanjo_proof::{
     AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, Subtrees as _, merkle,
 };
 use kanjo_types::block::vote_digest;
-use kanjo_types::genesis::{Cluster, GENESIS_VERSION, GenesisUser, Rules, Voter, VoterEndpoint};
+use kanjo_types::genesis::{
+    Cluster, GENESIS_VERSION_FIRST, GenesisUser, Rules, Voter, VoterEndpoint,
+};
 use kanjo_types::money::{AdminAction, Reason};
 use kanjo_types::record::auxiliary::{
     ActionRecord, ActionStatus, Links, ReversalMove, ReversalRecord,
@@ -40,7 +42,7 @@ pub fn genesis(voters: u8) -> Genesis {
         Voter { endpoint: Some(link), ..Voter::standalone(&format!("voter-{number}"), key) }
     };
     Genesis {
-        version: GENESIS_VERSION,
+        version: GENESIS_VERSION_FIRST,
         name: "test".into(),
         time_ms: 1_767_225_600_000,
         rules: Rules {

@@ -275,7 +275,7 @@ fn refused_contents(ledger: &TestLedger) -> Vec<RefusalCase> {
     let from = ledger.wallets[0];
     let long = "x".repeat(65);
     let cases = [
-        (signed_with(ledger, |b| b.version = 2), R::UnsupportedVersion, "version"),
+        (signed_with(ledger, |b| b.version = 200), R::UnsupportedVersion, "version"),
         (signed_with(ledger, |b| b.chain.0.0[0] ^= 1), R::WrongChain, "chain"),
         (signed_with(ledger, |b| b.operations.clear()), R::NoOperations, "operations"),
         (

@@ -15,8 +15,8 @@ from . import _ed25519
 from ._merkle import require
 from ._rows import ZERO, check_version, header_hash
 
-#: The version of the genesis of the ledgers that this SDK can use.
-GENESIS_VERSION = 8
+#: The genesis versions that this SDK reads, and the protocol version at which each starts.
+STARTING_PROTOCOLS: dict[int, int] = {8: 1, 9: 2}
 #: The voter number of the first governor's first key.
 _GOVERNOR_KEY_FIRST = 0x8000
 
@@ -67,7 +67,7 @@ def _quorum(membership: t.Membership, voters: int) -> t.Quorum:
     )
 
 
-def _founder(voter: t.Voter) -> t.Member:
+def _founder(voter: t.Voter, protocol: int) -> t.Member:
     endpoint = voter.endpoint or t.VoterEndpoint(key=bytes(32), address="", api="")
     certificate = t.NodeCertificate(
         name=voter.name,
@@ -78,17 +78,21 @@ def _founder(voter: t.Voter) -> t.Member:
         api=endpoint.api,
         attestor=endpoint.attestor,
     )
-    return t.Member(certificate=certificate, status="voting", since_epoch=0, reason="", protocol=1)
+    return t.Member(
+        certificate=certificate, status="voting", since_epoch=0, reason="", protocol=protocol
+    )
 
 
 def _first_membership(genesis: t.Genesis) -> t.Membership:
     """Returns epoch 0, after checking the parts of the genesis on which certificates depend."""
     keys = [voter.key for voter in genesis.voters]
-    is_supported = genesis.version == GENESIS_VERSION
+    is_supported = genesis.version in STARTING_PROTOCOLS
     require(is_supported, "genesis", "the ledger was created by another build of Kanjo")
     are_valid = len(set(keys)) == len(keys) and all(map(_ed25519.is_key, keys))
     require(are_valid, "genesis", "the keys of the voters must be valid and distinct")
-    members, finality = tuple(map(_founder, genesis.voters)), genesis.cluster.finality
+    protocol = STARTING_PROTOCOLS[genesis.version]
+    members = tuple(_founder(voter, protocol) for voter in genesis.voters)
+    finality = genesis.cluster.finality
     default = _default_floor(finality, _count(members))
     floor = genesis.cluster.floor or default
     base = floor if meets(floor, default) else None
@@ -101,7 +105,7 @@ def _first_membership(genesis: t.Genesis) -> t.Membership:
         members=members,
         measurements=genesis.cluster.measurements,
         rules=t.QuorumRules(finality=finality, floor=floor, base=base),
-        protocol=1,
+        protocol=protocol,
         upgrade=None,
     )
 

@@ -36,7 +36,7 @@ fn numbers(words: &[&str]) -> Vec<u16> {
 
 impl ScenarioState {
     /// Parses `cluster: 4 voters, 3 voters + 1 witnesses, governed by ann + bob threshold 2,
-    /// running p q, byzantine, floor 2/1`.
+    /// running p q, byzantine, floor 2/1, protocol 1`.
     pub fn cluster(&mut self, words: &[&str]) {
         match words {
             [executors, "voters"] => {
@@ -59,10 +59,17 @@ impl ScenarioState {
                 let programs = programs.iter().map(|name| measurement(name)).collect();
                 self.genesis.cluster.measurements = programs;
             }
+            ["protocol", number] => self.start_at_protocol(number.parse().unwrap()),
             ["byzantine"] => self.genesis.cluster.finality = FinalityMode::Byzantine,
             ["floor", text] => self.genesis.cluster.floor = Some(floor(text)),
             other => panic!("{}: cluster {other:?}", self.location),
         }
+    }
+
+    /// Chooses the genesis version whose ledgers start at `protocol`.
+    pub fn start_at_protocol(&mut self, protocol: u8) {
+        let fits = |version: &u8| kanjo_types::genesis::starting_protocol(*version) == Ok(protocol);
+        self.genesis.version = (0..=u8::MAX).find(fits).expect("a supported protocol version");
     }
 
     /// Parses `admits 7`, `admits witness 7 called node-1 with vote key of 2`, `removes 1`,

@@ -127,6 +127,20 @@ pub(super) fn add(all: &mut Vectors) {
     trusted_header(all);
     executors(all);
     recoveries(all);
+    second_protocol(all);
+}
+
+/// A genesis of version 9 starts at protocol version 2, which the membership of epoch 0 holds.
+fn second_protocol(all: &mut Vectors) {
+    let policy = &TrustPolicy::default();
+    let history = History::new(Genesis { version: 9, ..genesis(3) }).holds(TRUE_BALANCE);
+    history.add_to(all, "a ledger that starts at protocol version 2", policy, ACCEPTED);
+    let activated = History::new(genesis(3)).change(|next| {
+        next.members.iter_mut().for_each(|member| member.protocol = 2);
+        next.protocol = 2;
+    });
+    let name = "a ledger that has activated protocol version 2";
+    activated.holds(TRUE_BALANCE).add_to(all, name, policy, ACCEPTED);
 }
 
 /// Returns the header at `height` with a recovery certificate. Each vote is a key's number among

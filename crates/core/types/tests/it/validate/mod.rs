@@ -398,7 +398,7 @@ fn precedence_is_version_then_count_then_first_invalid_operation() {
     let too_many = vec![issue(0); OPERATIONS_MAX + 1];
     let version = refused(Refusal::UnsupportedVersion, "version");
     assert_eq!(body(0, vec![]).validate(), version);
-    assert_eq!(body(2, too_many.clone()).validate(), version);
+    assert_eq!(body(200, too_many.clone()).validate(), version);
     assert_eq!(body(255, vec![issue(1)]).validate(), version);
     assert_eq!(body(1, vec![]).validate(), refused(Refusal::NoOperations, "operations"));
     assert_eq!(body(1, too_many).validate(), refused(Refusal::TooManyOperations, "operations"));

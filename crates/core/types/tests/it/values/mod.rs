@@ -17,8 +17,8 @@ use kanjo_types::block::{
     Certificate, Header, Receipt, SupplyChange, TokenAmount, Vote, vote_digest,
 };
 use kanjo_types::genesis::{
-    Cluster, GENESIS_VERSION, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
-    VoterEndpoint,
+    Cluster, GENESIS_VERSION_FIRST, Genesis, GenesisToken, GenesisUser, GenesisWallet, Rules,
+    Voter, VoterEndpoint,
 };
 use kanjo_types::journal::{
     Account, AccountPair, Item, NumberedPosting, Posting, PostingKind, StateJournal,
@@ -62,7 +62,7 @@ pub fn genesis() -> Genesis {
     let user = |name: &str, access| GenesisUser { name: name.to_owned(), access };
     let balances = BTreeMap::from([("JPY".to_owned(), Amount(1_000_000))]);
     Genesis {
-        version: GENESIS_VERSION,
+        version: GENESIS_VERSION_FIRST,
         name: "example".to_owned(),
         time_ms: 1_767_225_600_000,
         rules: Rules {

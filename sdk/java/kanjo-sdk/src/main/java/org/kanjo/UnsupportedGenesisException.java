@@ -1,7 +1,8 @@
 package org.kanjo;
 
-import static org.kanjo.proof.ProofVerifier.GENESIS_VERSION;
+import static org.kanjo.proof.ProofVerifier.STARTING_PROTOCOLS;
 
+import java.util.TreeSet;
 import org.kanjo.codec.CodecException;
 import org.kanjo.codec.Codecs;
 
@@ -13,8 +14,8 @@ public final class UnsupportedGenesisException extends KanjoException {
   private final int version;
 
   private UnsupportedGenesisException(int version) {
-    super("unsupported_format", "the ledger's genesis has version " + version + ", and this SDK reads only version "
-        + GENESIS_VERSION + "; use the SDK of the build that created the ledger", null);
+    super("unsupported_format", "the ledger's genesis has version " + version + ", and this SDK reads the versions "
+        + new TreeSet<>(STARTING_PROTOCOLS.keySet()) + "; use the SDK of the build that created the ledger", null);
     this.version = version;
   }
 
@@ -24,7 +25,7 @@ public final class UnsupportedGenesisException extends KanjoException {
   }
 
   static void check(int version) {
-    if (version != GENESIS_VERSION) {
+    if (!STARTING_PROTOCOLS.containsKey(version)) {
       throw new UnsupportedGenesisException(version);
     }
   }
@@ -32,7 +33,10 @@ public final class UnsupportedGenesisException extends KanjoException {
   /** Checks a genesis before it is parsed, which may fail for that of another build. */
   static byte[] checked(byte[] json) {
     try {
-      check(Codecs.JSON.parse(json).path("version").asInt(GENESIS_VERSION));
+      var version = Codecs.JSON.parse(json).path("version");
+      if (version.isInt()) {
+        check(version.intValue());
+      }
     } catch (CodecException malformed) {
       // The parser of the genesis reports it.
     }

@@ -2,6 +2,7 @@ package org.kanjo.proof;
 
 import static org.kanjo.proof.ProofException.check;
 
+import java.util.Map;
 import org.kanjo.codec.CodecException;
 import org.kanjo.types.*;
 
@@ -16,8 +17,8 @@ import org.kanjo.types.*;
  * }</pre>
  */
 public final class ProofVerifier {
-  /** The version of the genesis of the ledgers that this SDK can use. */
-  public static final int GENESIS_VERSION = 8;
+  /** The genesis versions that this SDK reads, each with the protocol version at which its ledgers start. */
+  public static final Map<Integer, Integer> STARTING_PROTOCOLS = Map.of(8, 1, 9, 2);
 
   private static final int FILE_VERSION = 2;
   private static final int FILE_BYTES_MAX = 64 << 20;

@@ -21,13 +21,14 @@ final class Quorums {
    */
   static Membership founding(Genesis genesis) {
     List<Voter> voters = genesis.voters();
-    check(genesis.version() == ProofVerifier.GENESIS_VERSION, "genesis", "the ledger was created by another build of Kanjo");
+    Integer protocol = ProofVerifier.STARTING_PROTOCOLS.get(genesis.version());
+    check(protocol != null, "genesis", "the ledger was created by another build of Kanjo");
     check(voters.size() <= VOTERS_MAX, "genesis", "the genesis has more than 1,024 voters");
     check(voters.stream().map(Voter::key).distinct().count() == voters.size(), "genesis", "two voters have the same key");
     check(voters.stream().map(Voter::name).distinct().count() == voters.size(), "genesis", "two voters have the same name");
     check(voters.stream().allMatch(voter -> Ed25519.validatePublicKeyPartial(voter.key().toArray(), 0)), "genesis",
         "a voter's key is weak");
-    List<Member> members = voters.stream().map(voter -> new Member(certificate(voter), MemberStatus.VOTING, 0, "", 1)).toList();
+    List<Member> members = voters.stream().map(voter -> new Member(certificate(voter), MemberStatus.VOTING, 0, "", protocol)).toList();
     Cluster cluster = genesis.cluster();
     Quorum size = count(members.stream());
     Quorum usual = defaultFloor(cluster.finality(), size);
@@ -36,7 +37,7 @@ final class Quorums {
     boolean isValid = 1 <= floor.executors() && floor.executors() <= floor.signers() && meets(size, floor);
     check(isValid && (base != null || cluster.finality() == FinalityMode.MAJORITY), "genesis", "the quorum floor is invalid");
     var rules = new QuorumRules(cluster.finality(), floor, base);
-    return new Membership(0, new Links(0, Hash.ZERO, Hash.ZERO), 0, members, cluster.measurements(), rules, 1, null);
+    return new Membership(0, new Links(0, Hash.ZERO, Hash.ZERO), 0, members, cluster.measurements(), rules, protocol, null);
   }
 
   /** Returns the votes that a certificate of this membership needs. */
