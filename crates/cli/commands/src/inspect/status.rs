@@ -3,6 +3,7 @@
 use super::going_live;
 use clap::Args;
 use kanjo_api::Status;
+use kanjo_api::cluster::ClusterStatus;
 use kanjo_api::health::{ClockStatus, Problem};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -10,6 +11,7 @@ use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
 use kanjo_cli_kit::say;
 use kanjo_client::Client;
+use kanjo_types::protocol;
 use serde::Serialize;
 use serde_json::json;
 use std::path::PathBuf;
@@ -30,6 +32,10 @@ pub struct GenesisArgs {
 struct Report<'a> {
     #[serde(flatten)]
     status: &'a Status,
+    /// The active protocol version. Null if the node does not report its cluster.
+    protocol: Option<u8>,
+    /// How to activate a newer protocol version. Null if there is none.
+    protocol_advice: Option<String>,
     /// Null unless the node is ready.
     warnings: Option<&'a [Problem]>,
 }
@@ -43,8 +49,16 @@ pub fn status(ctx: &Context) -> CliResult {
     let unchecked =
         |error| vec![Problem::new("not_checked", format!("The checks failed: {error}"))];
     let warnings = warnings.map(|it| it.unwrap_or_else(unchecked));
-    ctx.output(&Report { status: &status, warnings: warnings.as_deref() }, || {
-        print_status(&client, &status);
+    // The status is most needed when the node is in trouble, so it does not depend on this.
+    let cluster = client.cluster().ok();
+    let report = Report {
+        status: &status,
+        protocol: cluster.as_ref().map(|it| it.protocol),
+        protocol_advice: cluster.as_ref().and_then(protocol_advice),
+        warnings: warnings.as_deref(),
+    };
+    ctx.output(&report, || {
+        print_status(&client, &report);
         if let Some(warnings) = warnings.as_ref().filter(|it| !it.is_empty()) {
             say!();
             say!("{}", bold("Before going live"));
@@ -53,11 +67,36 @@ pub fn status(ctx: &Context) -> CliResult {
     })
 }
 
-fn print_status(client: &Client, status: &Status) {
+/// Returns the next step towards the newest protocol version, unless that is active.
+#[must_use]
+pub fn protocol_advice(cluster: &ClusterStatus) -> Option<String> {
+    if let Some(next) = cluster.next_protocol() {
+        return Some(format!(
+            "all members support version {next}; activate it: kanjo cluster activate {next}"
+        ));
+    }
+    let newest = protocol::newest();
+    (cluster.protocol < newest).then(|| {
+        let names = Vec::from_iter(cluster.lacking_protocol(newest).map(|it| it.name.as_str()));
+        format!(
+            "version {newest} is available: upgrade {}, and then run: kanjo cluster activate {newest}",
+            names.join(", ")
+        )
+    })
+}
+
+fn print_status(client: &Client, report: &Report<'_>) {
+    let status = report.status;
     say!("{} at {}", bold(&status.ledger), client.url());
     let state = if status.state == "running" { green("running") } else { red(&status.state) };
     say!("  state         {state}, kanjo {}", status.version);
     print_health(status.not_ready.as_ref(), &status.clock, 14);
+    if let Some(version) = report.protocol {
+        say!("  protocol      version {version}");
+    }
+    if let Some(advice) = &report.protocol_advice {
+        say!("                {advice}");
+    }
     say!("  chain         {}", status.chain);
     say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));
     say!("  header        {}", status.header_hash);

@@ -5,7 +5,7 @@ use kanjo_api::cluster::{
     AttestationView, ClusterStatus, HistoryStatus, NodeRole, NodeView, RaftRole, RoleView,
     ShardsView,
 };
-use kanjo_cli_commands::inspect::status::print_health;
+use kanjo_cli_commands::inspect::status::{print_health, protocol_advice};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
@@ -371,9 +371,8 @@ fn print_roles(status: &ClusterStatus, why: bool) {
 fn print_binaries(status: &ClusterStatus) {
     say!();
     say!("  protocol   version {}", status.protocol);
-    if let Some(next) = status.next_protocol() {
-        say!("             all members support version {next}");
-        say!("             activate it with their release: kanjo cluster activate {next}");
+    if let Some(advice) = protocol_advice(status) {
+        say!("             {advice}");
     }
     if let Some(lock) = &status.upgrade {
         say!("  upgrade    to {}, locked by {:?}", lock.binary_hash, lock.holder);
