@@ -1,4 +1,4 @@
-//! The `kanjo-sentinel` command line: `init`, `run` and `status`. The logic is in `kanjo-integrity`.
+//! The `kanjo-sentinel` command line: `init`, `run` and `status`, on top of `kanjo-integrity`.
 #![forbid(unsafe_code)]
 
 use clap::{Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
