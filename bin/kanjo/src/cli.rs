@@ -60,6 +60,7 @@ static VERSION: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
 #[derive(Debug, Parser)]
 #[command(
     name = "kanjo",
+    bin_name = "kanjo",
     version = VERSION.as_str(),
     subcommand_required = true,
     arg_required_else_help = true,
@@ -150,7 +151,7 @@ pub enum Command {
     /// Return all or part of a payment to its payer.
     Refund(RefundArgs),
     /// Holds: set funds aside now, and capture or release them later.
-    #[command(subcommand, alias = "pending")]
+    #[command(subcommand)]
     Hold(HoldCommand),
     /// Bundles: atomic payments between several parties.
     #[command(subcommand)]
@@ -270,19 +271,15 @@ mod tests {
     }
 
     #[test]
-    fn the_ledgers_names_for_holds_are_aliases() {
-        let id = kanjo_types::PendingId([7; 16]).to_string();
-        let parse =
-            |line: String| format!("{:?}", Cli::try_parse_from(line.split(' ')).expect(&line));
-        for (alias, name, args) in [
-            ("reserve", "create", "a b 1 --token JPY"),
-            ("post", "capture", &id),
-            ("void", "release", &id),
-        ] {
-            assert_eq!(
-                parse(format!("kanjo pending {alias} {args}")),
-                parse(format!("kanjo hold {name} {args}"))
-            );
+    fn no_command_or_option_has_a_hidden_alias() {
+        let mut commands = vec![Cli::command()];
+        while let Some(command) = commands.pop() {
+            let name = command.get_name();
+            assert!(command.get_all_aliases().eq(command.get_visible_aliases()), "{name}");
+            for option in command.get_arguments() {
+                assert_eq!(option.get_aliases().unwrap_or_default(), [""; 0], "{name} {option:?}");
+            }
+            commands.extend(command.get_subcommands().cloned());
         }
     }
 

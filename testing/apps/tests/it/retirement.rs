@@ -59,10 +59,9 @@ fn ledger_with_an_old_hold() -> (DevLedger, String) {
     };
     run("key new alice --no-passphrase");
     run("user create alice --key alice --with-wallet");
-    let placed =
-        run("pending reserve operator alice 5 --token VSM --expires-in 1h --agent operator");
+    let placed = run("hold create operator alice 5 --token VSM --expires-in 1h --agent operator");
     let hold = placed[placed.find("kjp1").unwrap()..][..36].to_owned();
-    run(&format!("pending void {hold}"));
+    run(&format!("hold release {hold}"));
 
     std::fs::write(&new_offset, "+0").unwrap();
     std::fs::rename(new_offset, &offset).unwrap();

@@ -96,13 +96,13 @@ enum DateBasisArg {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum BankFormat {
     /// ISO 20022 account report, which also lists open holds as pending.
-    #[value(name = "camt.052", alias = "camt052")]
+    #[value(name = "camt.052")]
     Camt052,
     /// ISO 20022 statement.
-    #[value(name = "camt.053", alias = "camt053")]
+    #[value(name = "camt.053")]
     Camt053,
     /// ISO 20022 debit and credit notification.
-    #[value(name = "camt.054", alias = "camt054")]
+    #[value(name = "camt.054")]
     Camt054,
     /// Zengin statement (type 03), in Shift_JIS.
     Zengin,

@@ -35,7 +35,6 @@ pub enum HoldCommand {
         kanjo hold create alice hotel 200 --token JPY --agent cardco \\\n    \
         --also \"alice pays 5 JPY to cardco\"\n\n\
         Payments linked with --also are captured or released together.")]
-    #[command(alias = "reserve")]
     Create(CreateArgs),
     /// Set more money aside for an open hold. The payer signs.
     #[command(after_help = "Example:\n  kanjo hold increase kjp1… 50")]
@@ -50,11 +49,9 @@ pub enum HoldCommand {
     #[command(after_help = "Example:\n  kanjo hold capture kjp1…\n  \
         kanjo hold capture kjp1… --amount 180\n  \
         kanjo hold capture kjp1… --amount 60 --keep-rest")]
-    #[command(alias = "post")]
     Capture(CaptureArgs),
     /// Release a hold, which returns the funds to the payer. Its agent signs.
     #[command(after_help = "Example:\n  kanjo hold release kjp1…")]
-    #[command(alias = "void")]
     Release(ChangeArgs),
     /// Show a hold with its timeline.
     #[command(after_help = "Example:\n  kanjo hold show kjp1…")]
@@ -66,7 +63,6 @@ pub enum HoldCommand {
     #[command(after_help = "Example:\n  kanjo hold list alice --status held\n  \
         kanjo hold list --external-id order-1042\n  \
         kanjo hold list --agent cardco")]
-    #[command(alias = "search")]
     List(ListArgs),
 }
 

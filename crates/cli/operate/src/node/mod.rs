@@ -117,7 +117,7 @@ pub struct NodeArgs {
     #[arg(long, hide = true)]
     segment_bytes: Option<u64>,
     /// Longest time between two flushes of the state, in seconds. For tests.
-    #[arg(long, hide = true, alias = "checkpoint-interval-s")]
+    #[arg(long, hide = true)]
     flush_interval_s: Option<u64>,
     /// Stop when standard input closes. For programs that run the node as a child process.
     #[arg(long, hide = true)]
