@@ -5,6 +5,9 @@ use crate::lying_node::proxy;
 use crate::money::{Fixture, id};
 use kanjo_client::keys::KeyStore;
 use kanjo_client::{Client, TransactionBuilder, now_ms};
+use kanjo_netting::Roster;
+use kanjo_types::netting::{NettingMember, NettingTimeouts};
+use kanjo_types::{Hash, NettingId, Operation};
 use serde_json::{Value, json};
 
 const VERIFY: &str =
@@ -32,7 +35,7 @@ pub fn submit(fixture: &Fixture, user: &str, operations: Value) -> String {
     let client = Client::new(&fixture.api).unwrap();
     let key = KeyStore::new(fixture.dir().join("ledger/home/keys")).load(user).unwrap();
     let author = id(&fixture.json(&format!("user show {user}")), "id").parse().unwrap();
-    let operations: Vec<kanjo_types::Operation> = serde_json::from_value(operations).unwrap();
+    let operations: Vec<Operation> = serde_json::from_value(operations).unwrap();
     let builder = TransactionBuilder::new(client.status().unwrap().chain, author);
     let signed = builder.operations(operations).sign(&key.unlock(None).unwrap()).unwrap();
     assert_eq!(json!(client.submit(&signed).unwrap())["result"], "ok");
@@ -410,6 +413,65 @@ fn banks_with_their_own_credentials_agree_and_settle_and_a_fee_is_in_the_payers_
     fixture.run_ok("interbank confirm SJPY NJPY --total 40 --api-key-file south.key");
     let net = "interbank net NJPY --api-key-file north.key";
     assert_prints(&fixture, net, &["Neither bank owes the other."]);
+}
+
+/// Creates a confidential netting of north and south in CASH, and returns its id.
+fn create_netting(fixture: &Fixture) -> NettingId {
+    let members = ["north", "south"].map(|bank| NettingMember {
+        user: id(&fixture.json(&format!("user show {bank}")), "id").parse().unwrap(),
+        key: KeyStore::new(fixture.dir().join("ledger/home/keys")).load(bank).unwrap().public(),
+        agreement_key: [9; 32],
+    });
+    let token = serde_json::from_value(fixture.json("token show CASH")["id"].take()).unwrap();
+    let (context, members) = (Hash::ZERO, members.to_vec());
+    let netting = NettingId::derive(Roster::new(&context, members.clone()).id(), token);
+    let timeouts = NettingTimeouts { gathering_ms: 1_000, proving_ms: 1_000, round_ms: 2_000 };
+    let create = Operation::CreateNetting { token, context, members, timeouts };
+    submit(fixture, "operator", json!([create]));
+    netting
+}
+
+#[test]
+fn a_confirmation_needs_the_issuers_unless_the_netting_is_confidential() {
+    let fixture = Fixture::with(&["north", "south", "ann", "ben"]);
+    for symbol in ["NJPY", "SJPY", "CASH"] {
+        let options = "--decimals 0 --issuer operator --charter none";
+        fixture.run_ok(&format!("token create {symbol} --name {symbol} {options}"));
+    }
+    fixture.run_ok("token role set SJPY issuer=ann,ben:2");
+    fixture.run_ok("token issue NJPY ann 1000");
+    fixture.run_ok("wallet bank ben SJPY");
+    let agree_and_pay = |mode: &str| {
+        for (bank, tokens) in [("north", "NJPY SJPY"), ("south", "SJPY NJPY")] {
+            let terms = format!("--limit 500 --settlement-token CASH --wallet {bank} {mode}");
+            fixture.run_ok(&format!("interbank agree {tokens} {terms}"));
+        }
+        fixture.run_ok("pay ann ben 100 --token NJPY");
+    };
+    let confirm = |options: &str| format!("interbank confirm SJPY NJPY {options}");
+    let settled =
+        || fixture.json("interbank show SJPY")["agreements"][0]["received"]["settled_minor"].take();
+
+    agree_and_pay("--mode netting");
+    fixture.refused(&confirm("--total 40 --key south"), "no_key");
+    fixture.refused(&confirm("--total 40 --as ann"), "approval_needed");
+    fixture.run_ok(&confirm("--total 40 --as ann --as ben"));
+    assert_eq!(settled(), "40");
+    fixture.run_ok(&confirm("--total 100 --draft confirm.json"));
+    for key in ["ann", "ben", "south"] {
+        fixture.run_ok(&format!("tx sign confirm.json --key {key}"));
+    }
+    fixture.run_ok("tx submit confirm.json");
+    assert_eq!(settled(), "100");
+
+    agree_and_pay(&format!("--mode confidential --netting {}", create_netting(&fixture)));
+    fixture.run_ok(&confirm("--total 150 --key south"));
+    assert_eq!(settled(), "150");
+    // Terms whose signer has revoked its authority no longer let the owner confirm alone.
+    fixture.run_ok("user revoke ann");
+    fixture.refused(&confirm("--total 200 --key south"), "no_key");
+    fixture.run_ok(&confirm("--total 200"));
+    assert_eq!(settled(), "200");
 }
 
 #[test]

@@ -51,7 +51,8 @@ pub enum InterbankCommand {
     /// As the creditor, confirm that another bank has settled elsewhere.
     #[command(after_help = "Example:\n  kanjo interbank confirm BJPY AJPY --total 6000\n\n\
         This moves no money, and cannot be undone. The owner of the creditor's settlement wallet\n\
-        signs, and so does its issuer.")]
+        signs. So does its issuer, unless the agreement is confidential and active. If they are\n\
+        on several machines, pass --draft FILE.")]
     Confirm(ConfirmArgs),
 }
 
@@ -139,7 +140,8 @@ pub struct ConfirmArgs {
     /// total, so a repeat cannot count twice.
     #[arg(long, value_name = "AMOUNT")]
     total: String,
-    /// A holder of the issuer role who signs; can be repeated. Default: those who have a local key.
+    /// A holder of the issuer role who signs; can be repeated. Default: those who have a local
+    /// key, if the issuer must sign.
     #[arg(long = "as", value_name = "USER")]
     signers: Vec<String>,
     #[command(flatten)]
@@ -294,12 +296,27 @@ fn prefund(ctx: &Context, session: &Session, args: &PrefundArgs) -> CliResult {
     report(ctx, session, token.id, &sent, &done)
 }
 
+/// Returns whether the ledger takes a confirmation without the issuer. It does in a confidential
+/// netting while the terms keep their signers' authority, as those of an active agreement do.
+fn owner_confirms_alone(session: &Session, token: TokenId, other: TokenId) -> bool {
+    position_of(session, token).is_ok_and(|position| {
+        let agreement = position.agreements.iter().find(|it| it.other == other);
+        agreement.is_some_and(|it| {
+            it.is_active && matches!(it.terms.mode, SettlementMode::Confidential(_))
+        })
+    })
+}
+
 fn confirm(ctx: &Context, session: &Session, args: &ConfirmArgs) -> CliResult {
     let (token, other) = (session.token(&args.token)?, session.token(&args.other)?);
     let settled = parse_amount(&args.total, token.decimals)?;
     let operation = Operation::ConfirmSettlement { token: token.id, other: other.id, settled };
-    let mut signers = pick_signers(ctx, session, issuers(&token), &args.signers, &args.sign)?;
-    signers.push(settler(session, &token, &other)?);
+    let owner = settler(session, &token, &other)?;
+    let mut signers = Vec::new();
+    if !args.signers.is_empty() || !owner_confirms_alone(session, token.id, other.id) {
+        signers = pick_signers(ctx, session, issuers(&token), &args.signers, &args.sign)?;
+    }
+    signers.push(owner);
     let sent = send_cosigned(ctx, session, &signers, vec![operation], &args.sign)?;
     let money = Labels::of(session).money(token.id, settled);
     let done = format!("Confirmed that the bank of {} has settled {money} in all.", other.symbol);
