@@ -21,7 +21,7 @@ use kanjo_types::journal::Posting;
 use kanjo_types::money::Leg;
 use kanjo_types::record::RowKey;
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{Genesis, Operation, Record, Table, TokenId, TransactionId};
+use kanjo_types::{ChainId, Genesis, Operation, Record, Table, TokenId, TransactionId};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -220,8 +220,8 @@ struct Document {
 }
 
 impl Document {
-    /// Reads a file, without verifying it.
-    fn read(file: &Path) -> CliResult<Self> {
+    /// Reads a file that should belong to the ledger `chain`, without verifying it.
+    fn read(file: &Path, chain: ChainId) -> CliResult<Self> {
         #[derive(Deserialize)]
         struct Rest {
             #[serde(default)]
@@ -229,7 +229,7 @@ impl Document {
         }
         let text = read_text(file, DOCUMENT_BYTES_MAX)?;
         // This comes first, because it limits the memory for parsing the text.
-        let proof = parse(file.display(), &text)?;
+        let proof = parse(file.display(), &text, chain)?;
         let rest = serde_json::from_str::<Rest>(&text);
         let rest = rest.map_err(|error| bad_proof(format!("{}: {error}", file.display())))?;
         Ok(Self { proof, related: rest.related })
@@ -286,7 +286,8 @@ impl Related {
 }
 
 /// Fetches the proofs of the holds that a transaction captured, before and after it.
-fn captured_holds(client: &Client, id: TransactionId) -> CliResult<Vec<ProofFile>> {
+fn captured_holds(session: &Session, id: TransactionId) -> CliResult<Vec<ProofFile>> {
+    let client = &session.client;
     let (view, mut proofs) = (client.transaction(id)?, Vec::new());
     if !view.transaction.body.operations.iter().any(|it| matches!(it, Operation::Post { .. })) {
         return Ok(proofs);
@@ -296,7 +297,7 @@ fn captured_holds(client: &Client, id: TransactionId) -> CliResult<Vec<ProofFile
         let (table, key) = (Table::PendingPayments, RowKey::item(hold.id.0));
         for version in row.version().saturating_sub(1).max(1)..=row.version() {
             let text = client.proof_of_record_version(table, key, version)?;
-            proofs.push(parse("the node's proof", &text)?);
+            proofs.push(parse("the node's proof", &text, session.status.chain)?);
         }
     }
     Ok(proofs)
@@ -307,8 +308,9 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     match command {
         ProofCommand::Check(args) => return check(ctx, args),
         ProofCommand::Link { file, trusted_header } => {
-            let mut document = Document::read(file)?;
-            document.link(&ctx.client()?, *trusted_header)?;
+            let client = ctx.client()?;
+            let mut document = Document::read(file, client.status()?.chain)?;
+            document.link(&client, *trusted_header)?;
             return write_proof(ctx, file, &document.to_json()?, None);
         }
         _ => {}
@@ -317,14 +319,14 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     let (mut text, subject, args) = fetch(&session, command)?;
     let mut related = Vec::new();
     if let ProofCommand::Tx { id, .. } = command {
-        match captured_holds(&session.client, *id) {
+        match captured_holds(&session, *id) {
             Ok(proofs) => related = proofs,
             Err(error) => note(&format!("warning: no captured hold is proven: {}", error.message)),
         }
     }
     let trusted = args.trust.trusted_header();
     if trusted.is_some() || !related.is_empty() {
-        let proof = parse("the node's proof", &text)?;
+        let proof = parse("the node's proof", &text, session.status.chain)?;
         let mut document = Document { proof, related };
         if let Some(trusted) = trusted {
             document.link(&session.client, trusted)?;
@@ -333,7 +335,8 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
         related = document.related;
     }
     let verified = args.genesis.as_deref().map(|path| -> CliResult<_> {
-        let (genesis, proof) = (read_genesis(path)?, parse("the node's proof", &text)?);
+        let genesis = read_genesis(path)?;
+        let proof = parse("the node's proof", &text, session.status.chain)?;
         let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
         let statement = proof.check_with_policy(&genesis, &policy);
         let statement = statement.map_err(|error| proof_error(&error))?;
@@ -352,20 +355,32 @@ fn bad_proof(error: impl std::fmt::Display) -> CliError {
     CliError::new("bad_proof", error).hint("fetch it again: kanjo proof … --out FILE")
 }
 
-/// Parses a proof file. An error names its `source`.
-fn parse(source: impl std::fmt::Display, text: &str) -> CliResult<ProofFile> {
-    ProofFile::from_json(text).map_err(|error| {
-        let message = format!("{source}: {error}");
-        match matches!(error, FileError::Version(_)) {
-            true => CliError::unsupported_format(message),
-            false => bad_proof(message),
+/// Parses a proof file that should belong to the ledger `chain`. An error names its `source`.
+fn parse(source: impl std::fmt::Display, text: &str, chain: ChainId) -> CliResult<ProofFile> {
+    #[derive(Deserialize)]
+    struct Origin {
+        chain: ChainId,
+    }
+    let other_chain =
+        || Some(serde_json::from_str::<Origin>(text).ok()?.chain).filter(|it| *it != chain);
+    ProofFile::from_json(text).map_err(|error| match error {
+        FileError::Version(_) => CliError::unsupported_format(format!("{source}: {error}")),
+        // A proof names its genesis only by the chain id, and records differ between genesis
+        // versions. So only a file of the expected ledger is known to be damaged.
+        FileError::Malformed(detail) if let Some(other) = other_chain() => {
+            CliError::unsupported_format(format!(
+                "{source}: the proof belongs to another ledger, {other}, and is in a format that \
+                    this build does not read ({detail})"
+            ))
+            .hint("check it with the genesis of that ledger, and the build that created it")
         }
+        _ => bad_proof(format!("{source}: {error}")),
     })
 }
 
-/// Reads a proof file, without verifying it.
-pub fn read_proof(file: &Path) -> CliResult<ProofFile> {
-    Ok(Document::read(file)?.proof)
+/// Reads a proof file that should belong to the ledger `chain`, without verifying it.
+pub fn read_proof(file: &Path, chain: ChainId) -> CliResult<ProofFile> {
+    Ok(Document::read(file, chain)?.proof)
 }
 
 fn write_proof(
@@ -444,8 +459,9 @@ fn fetch<'a>(
 }
 
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
-    let Document { proof, mut related } = Document::read(&args.file)?;
+    // The genesis comes first, because its version decides whether the proof can be parsed.
     let genesis = read_genesis(&args.genesis)?;
+    let Document { proof, mut related } = Document::read(&args.file, genesis.chain_id())?;
     let book = ctx.home.book(genesis.chain_id())?;
     let subject = match (&args.expect, &args.wallet) {
         (Some(text), _) => {
@@ -463,7 +479,7 @@ fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
         fields.insert("order".to_owned(), json!(order));
     }
     for file in &args.with {
-        related.push(read_proof(file)?);
+        related.push(read_proof(file, genesis.chain_id())?);
     }
     let Related { records, captures } =
         Related::verify(ctx, &statement, &genesis, related, &args.trust)?;

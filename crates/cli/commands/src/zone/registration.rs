@@ -196,7 +196,8 @@ pub struct ReportArgs {
 pub fn report(ctx: &Context, args: &ReportArgs) -> CliResult {
     let session = ctx.session()?;
     let (client, genesis) = zone_with_genesis(&session, &args.zone, &args.genesis)?;
-    let (first, second) = (read_proof(&args.first)?, read_proof(&args.second)?);
+    let first = read_proof(&args.first, genesis.chain_id())?;
+    let second = read_proof(&args.second, genesis.chain_id())?;
     let conflict = |a: &SignedHeader| {
         let differs =
             |b: &&SignedHeader| a.header.height == b.header.height && a.header != b.header;
