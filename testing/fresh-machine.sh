@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the README's first two commands as an ordinary user of a minimal Debian 12, which has only what
-# the README asks for: Rust and a C compiler. A test that is skipped for lack of a tool fails the run.
+# the README asks for: Rust and a C compiler. They must install no tool. The full tier follows, in
+# which a test that is skipped for lack of a tool fails the run.
 #
 # The new machine gets this checkout's files and this machine's Rust toolchain. It shares the network,
 # and with it the name servers, proxies and certificate authorities. After a failure it is kept, and
@@ -63,9 +64,12 @@ git ls-files -z --cached --others --exclude-standard |
     tar --create --null --ignore-failed-read --files-from=- | tar --extract --directory="$root/home/user/kanjo"
 chroot "$root" chown --recursive user: /home/user
 
-for command in "${commands[@]}"; do
-    echo "▸ on the fresh machine: $command"
-    as_user "time $command" 2>&1 < /dev/null | tee "$root/output"
-done
+run() {
+    echo "▸ on the fresh machine: $1"
+    as_user "time $1" 2>&1 < /dev/null | tee "$root/output"
+}
+for command in "${commands[@]}"; do run "$command"; done
+[ ! -e "$root/home/user/.cache/kanjo-tools" ]
+run "cargo xtask test --full"
 if grep -E '^- (tools|libraries): ' "$root/output"; then exit 1; fi
 rm --recursive --force --one-file-system "$root"

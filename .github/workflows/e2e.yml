@@ -43,11 +43,14 @@ jobs:
           - e2e web
           - e2e sim
           - e2e properties
+          - e2e install
           - e2e fresh
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The suite `upgrade` builds the commit of the first release.
+          fetch-depth: 0
       - uses: ./.github/actions/setup
         with:
           cache: release

@@ -9,7 +9,7 @@ use crate::compile::{PROGRAMS, Profile};
 use crate::process::{exports, run};
 use crate::report::{Report, Results};
 use crate::tools::table::{self, system};
-use crate::{containers, libraries, nextest, tools, web};
+use crate::{containers, libraries, nextest, released, tools, web};
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use std::process::Command;
@@ -21,7 +21,7 @@ pub enum Suite {
     Crash,
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
-    /// `kanjo upgrade` under load, from the release build to a test-only next protocol version.
+    /// `kanjo upgrade` under load: from release 0.1.0, and to a test-only next protocol version.
     Upgrade,
     /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
@@ -49,7 +49,9 @@ pub enum Suite {
     Sim,
     /// The property tests, the injected faults and the fuzz targets, with all their cases.
     Properties,
-    /// The README's two commands, as an ordinary user of a minimal Debian 12. Needs root.
+    /// The documented `cargo install` line, from a local Git URL, and the installed programs.
+    Install,
+    /// The README's commands and the full tier, as a user of a minimal Debian 12. Needs root.
     Fresh,
 }
 
@@ -93,6 +95,7 @@ impl Suite {
             | Self::Web
             | Self::Sim
             | Self::Properties
+            | Self::Install
             | Self::Fresh => None,
         }
     }
@@ -102,7 +105,7 @@ impl Suite {
         if self.slow_tests().is_some() || matches!(self, Self::Web) {
             let mut missing = tools::provide(table::TESTS)?;
             if matches!(self, Self::Sql | Self::Apps) {
-                libraries::install(&mut missing)?;
+                libraries::install(table::TESTS, &mut missing)?;
             }
             missing.deny_in_ci()?;
             // A suite needs few of the tools, and a test that lacks its tool fails by itself.
@@ -126,6 +129,7 @@ impl Suite {
                 tools::install_in_system(&[system::GUEST, system::DEPLOY].concat())?;
                 web::install()
             }
+            Self::Install => tools::require(&[&table::CURL]),
             Self::Fresh => tools::require(&[&table::DEBOOTSTRAP]),
             Self::Crash
             | Self::Cluster
@@ -152,6 +156,7 @@ impl Suite {
         self.install(results)?;
         match self {
             Self::Fresh => results.count(run(&mut Command::new("testing/fresh-machine.sh"))),
+            Self::Install => results.count(run(&mut Command::new("testing/install.sh"))),
             Self::Containers => results.count(containers::test_compose()),
             Self::Kubernetes => results.count(containers::test_kubernetes()),
             Self::SecurityModules => results.count(containers::test_security_modules()),
@@ -169,11 +174,12 @@ impl Suite {
                 nextest::run(&mut command, results)
             }
             Self::Upgrade => {
-                let next_build = Profile::Dev.build(&["kanjo", "kanjo-sentinel"])?;
-                nextest::run(
-                    self.slow_tests_except("none()")?.env("KANJO_NEXT_BUILD", next_build),
-                    results,
-                )
+                let next_build = Profile::Optimised.build(&["kanjo", "kanjo-sentinel"])?;
+                let mut tests = self.slow_tests_except("none()")?;
+                tests
+                    .env("KANJO_NEXT_BUILD", next_build)
+                    .env(released::VARIABLE, released::build()?);
+                nextest::run(&mut tests, results)
             }
             Self::Sql if std::env::var_os("KANJO_SQL_SAMPLES").is_none() => {
                 results.skip(1, "Chinook and Northwind need KANJO_SQL_SAMPLES");

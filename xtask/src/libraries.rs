@@ -2,10 +2,12 @@
 //!
 //! Only these steps and [`tools`] use the network. Their output is ignored by git.
 
+use crate::lint::source_files;
 use crate::process::{output, run};
 use crate::tools::table::{FACE_PYTHON, GO, JDK, NEWEST_POSTGRESQL, NODE, PYTHON, system};
 use crate::tools::{self, MissingTools, Tool};
 use anyhow::{Context, Result};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::process::Command;
 use std::{fmt, fs};
@@ -40,11 +42,11 @@ pub fn generate_sdks() -> Result<()> {
     run(Command::new("python3").arg("sdk/python/tools/generate.py"))
 }
 
-/// Installs the libraries of the regular tests, and builds the SDKs from the checkout. A language
-/// is left out if its tool is missing, and counts as missing if its downloads fail.
-pub fn install(missing: &mut MissingTools) -> Result<()> {
+/// Installs the libraries of the languages among `tools`, and builds their SDKs from the checkout.
+/// A language is left out if its tool is missing, and counts as missing if its downloads fail.
+pub fn install(tools: &[&Tool], missing: &mut MissingTools) -> Result<()> {
     let mut install = |tool: &'static Tool, steps: fn() -> Result<()>| {
-        if missing.among(&[tool]).is_none() {
+        if tools.iter().any(|it| it.id() == tool.id()) && missing.among(&[tool]).is_none() {
             match steps() {
                 Err(error) if error.is::<DownloadError>() => missing.add(tool, error),
                 result => result?,
@@ -58,13 +60,32 @@ pub fn install(missing: &mut MissingTools) -> Result<()> {
 }
 
 /// Installs the Java SDK in the local Maven repository, and compiles its tests and its users.
+/// Maven takes long to find that nothing has changed, so it is not even started then.
 fn install_java() -> Result<()> {
-    maven(
-        "sdk/java",
-        &["install", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"],
-    )?;
-    maven("examples/spring", &["test"])?;
-    maven(&format!("{CLIENTS}/java"), &["test"])
+    let (sdk, users) = ("sdk/java", ["examples/spring", &format!("{CLIENTS}/java")]);
+    let mut hasher = DefaultHasher::new();
+    JDK.id().hash(&mut hasher);
+    for input in [sdk, "sdk/builders.json", "spec/types.json"].iter().chain(&users) {
+        for file in source_files(Path::new(input))? {
+            (fs::read(&file)?, file).hash(&mut hasher);
+        }
+    }
+    let wanted = hasher.finish().to_string();
+    let stamps =
+        ["sdk/java/kanjo-sdk"].iter().chain(&users).map(|it| format!("{it}/target/.built"));
+    let classpath = fs::read_to_string("sdk/java/kanjo-sdk/target/classpath").unwrap_or_default();
+    // The local repository is outside the checkout, and may have been deleted.
+    let has_libraries = std::env::split_paths(&classpath).all(|jar| jar.exists());
+    if has_libraries && stamps.clone().all(|stamp| has_text(Path::new(&stamp), &wanted)) {
+        return Ok(());
+    }
+    maven(sdk, &["install", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath"])?;
+    users.iter().try_for_each(|project| maven(project, &["test"]))?;
+    Ok(stamps.into_iter().try_for_each(|stamp| fs::write(stamp, &wanted))?)
+}
+
+fn has_text(file: &Path, text: &str) -> bool {
+    fs::read_to_string(file).is_ok_and(|found| found == text)
 }
 
 fn install_javascript() -> Result<()> {
@@ -176,7 +197,7 @@ fn unless_installed(
         fs::read_to_string(lock_file).with_context(|| format!("cannot read {lock_file}"))?;
     let wanted = format!("{}\n{locked}", tool.id());
     let installed = Path::new(destination).join(".installed");
-    if fs::read_to_string(&installed).is_ok_and(|installed| installed == wanted) {
+    if has_text(&installed, &wanted) {
         return Ok(());
     }
     // Otherwise a package that is no longer listed would stay.

@@ -3,9 +3,9 @@
 use crate::process::{cargo, run};
 use crate::report::Results;
 use crate::tools::MissingTools;
-use crate::tools::table::{ACTIONLINT, CARGO_DENY, RUSTFMT, SHELLCHECK};
+use crate::tools::table::{ACTIONLINT, CARGO_DENY, NODE, RUSTFMT, SHELLCHECK};
 use crate::workspace::Package;
-use crate::{compile, layers, modules, wildcards};
+use crate::{compile, layers, modules, typescript, wildcards};
 use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const COMMENT_COLUMNS_MAX: usize = 100;
 const CODE_COLUMNS_MAX: usize = 140;
 
 /// Checks formatting, the direction of dependencies between crates and between the node's modules,
-/// the features, licenses and sources of dependencies, and the workflows.
+/// the features, licenses and sources of dependencies, new TypeScript files, and the workflows.
 pub fn without_clippy(missing: &MissingTools, results: &mut Results) -> Result<()> {
     results.count(modules::check())?;
     results.count(layers::check())?;
@@ -27,6 +27,7 @@ pub fn without_clippy(missing: &MissingTools, results: &mut Results) -> Result<(
     results.unless_missing(missing.among(&[&CARGO_DENY]), |it| {
         it.count(dependencies(&["bans", "licenses", "sources"]))
     })?;
+    results.unless_missing(missing.among(&[&NODE]), |it| it.count(typescript::lint()))?;
     // actionlint silently skips the scripts if it cannot start ShellCheck.
     results.unless_missing(missing.among(&[&ACTIONLINT, &SHELLCHECK]), |it| it.count(workflows()))
 }
@@ -76,14 +77,23 @@ pub fn all_rust_files() -> Result<Vec<PathBuf>> {
 
 /// Returns the Rust files below `dir`, except build output.
 pub fn rust_files(dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = source_files(dir)?;
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "rs"));
+    Ok(files)
+}
+
+/// Returns `path` if it is a file, and otherwise the files below it, except build output.
+pub fn source_files(path: &Path) -> Result<Vec<PathBuf>> {
+    if !path.is_dir() {
+        return Ok(vec![path.to_owned()]);
+    }
     let mut files = Vec::new();
-    for entry in fs::read_dir(dir).with_context(|| format!("cannot list {}", dir.display()))? {
+    for entry in fs::read_dir(path).with_context(|| format!("cannot list {}", path.display()))? {
         let path = entry?.path();
-        if path.is_dir() && !path.ends_with("target") && !path.ends_with("node_modules") {
-            files.extend(rust_files(&path)?);
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
+        if !path.ends_with("target") && !path.ends_with("node_modules") {
+            files.extend(source_files(&path)?);
         }
     }
+    files.sort();
     Ok(files)
 }

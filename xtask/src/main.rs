@@ -1,9 +1,10 @@
 //! Development tasks, identical by hand and in CI: `cargo xtask <task>`.
 //!
-//! Tests come in three tiers: `check` after an edit, `test` before a commit, and `e2e` for the
-//! slow suites. Every test belongs to `test` or to one of the `e2e` suites.
+//! `check` tests one crate after an edit, `test` has the quick and the full tier, and `e2e` the
+//! slow suites. Every test belongs to the full tier or to one of the suites.
 
 mod book;
+mod changed;
 mod compile;
 mod containers;
 mod dist;
@@ -15,10 +16,15 @@ mod modules;
 mod nextest;
 mod planted_bugs;
 mod process;
+mod quick;
 mod regular;
+mod released;
 mod report;
+mod runner;
+mod selection;
 mod tools;
 mod types;
+mod typescript;
 mod web;
 mod wildcards;
 mod workspace;
@@ -39,11 +45,13 @@ use tools::table;
     after_help = "Examples:\n  \
         cargo xtask check ledger       lint and test one crate after an edit\n  \
         cargo xtask check ledger fee   only the tests whose name contains 'fee'\n  \
-        cargo xtask test               everything that CI runs\n  \
+        cargo xtask test               the quick tier\n  \
+        cargo xtask test --changed     and the slower tests of what you have edited\n  \
+        cargo xtask test --full        everything that CI runs\n  \
         cargo xtask e2e crash sim      two slow suites"
 )]
 enum Task {
-    /// Tier 1: lint and test one crate, or run the unit tests of all crates.
+    /// Lint and test one crate, or run the unit tests of all crates.
     Check {
         /// Package name, with or without the `kanjo-` prefix.
         #[arg(value_name = "CRATE")]
@@ -51,9 +59,14 @@ enum Task {
         #[command(flatten)]
         filter: regular::Filter,
     },
-    /// Tier 2: everything that CI runs. Installs missing test tools.
-    Test(regular::Filter),
-    /// Tier 3: slow suites on the release build. Continues after a failure, and prints a table.
+    /// Run the quick tier of tests, which needs only Rust and a C compiler.
+    Test {
+        #[command(flatten)]
+        tier: regular::Tier,
+        #[command(flatten)]
+        filter: regular::Filter,
+    },
+    /// Run slow suites on the release build. Continues after a failure, and prints a table.
     E2e {
         /// The suites to run; all of them by default.
         suites: Vec<e2e::Suite>,
@@ -136,18 +149,34 @@ fn ignored_tests(profile: compile::Profile, selection: &[&str]) -> Result<Comman
 fn install_tools() -> Result<()> {
     let mut missing =
         tools::provide(&[table::TESTS, &[&table::NEXTEST, &table::CHROMIUM]].concat())?;
-    libraries::install(&mut missing)?;
+    libraries::install(table::TESTS, &mut missing)?;
     for (name, value) in process::exports().iter() {
         println!("export {name}='{}'", value.to_string_lossy().replace('\'', r"'\''"));
     }
     missing.deny()
 }
 
+fn lint_all() -> Result<()> {
+    let missing = tools::provide(table::LINTS)?;
+    missing.deny_in_ci()?;
+    let mut report = Report::start();
+    report.run("lints", |results| {
+        results.notes = missing.reasons();
+        lint::without_clippy(&missing, results)
+    });
+    report.run("clippy", |results| {
+        let build =
+            |it: &mut Results| it.count(compile::build_tests(Dev, &["--workspace"]).map(drop));
+        results.unless_missing(missing.among(&[&table::CLIPPY]), build)
+    });
+    report.finish()
+}
+
 fn execute(task: Task) -> Result<()> {
     std::env::set_current_dir(process::workspace_root()).context("the workspace root")?;
     match task {
-        Task::Check { package, filter } => regular::check(package.as_deref(), filter),
-        Task::Test(filter) => regular::test(filter),
+        Task::Check { package, filter } => regular::check(package.as_deref(), &filter),
+        Task::Test { tier, filter } => regular::test(&tier, &filter),
         Task::E2e { suites } => e2e::run_suites(&suites),
         Task::Web => web::install(),
         Task::Dev(args) => {
@@ -155,20 +184,7 @@ fn execute(task: Task) -> Result<()> {
             run(Command::new(Dev.build(&PROGRAMS)?.join("kanjo")).arg("dev").args(args.args))
         }
         Task::Fmt => run(&mut cargo(&["fmt", "--all"])).and_then(|()| lint::line_lengths()),
-        Task::Lint => {
-            let missing = tools::provide(table::LINTS)?;
-            missing.deny_in_ci()?;
-            let mut report = Report::start();
-            report.run("lints", |results| {
-                results.notes = missing.reasons();
-                lint::without_clippy(&missing, results)
-            });
-            report.run("clippy", |results| {
-                let build = |it: &mut Results| it.count(compile::build_tests(&["--workspace"]));
-                results.unless_missing(missing.among(&[&table::CLIPPY]), build)
-            });
-            report.finish()
-        }
+        Task::Lint => lint_all(),
         Task::Advisories => {
             tools::require(&[&table::CARGO_DENY])?;
             lint::dependencies(&["advisories"])

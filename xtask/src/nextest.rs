@@ -4,9 +4,9 @@
 //! - A run that selects no test fails.
 
 use crate::compile::Profile;
-use crate::process::{output, without_package_variables};
+use crate::process::without_package_variables;
 use crate::report::Results;
-use crate::tools::{self, MissingTools, table};
+use crate::tools::{self, table};
 use anyhow::Result;
 use std::path::Path;
 use std::process::Command;
@@ -29,27 +29,4 @@ pub fn run(command: &mut Command, results: &mut Results) -> Result<()> {
     // Otherwise every Python test would compile its libraries again.
     command.env_remove("PYTHONDONTWRITEBYTECODE");
     results.run(command, Path::new("target/nextest/default/junit.xml"))
-}
-
-/// Runs the selected tests, except those that are marked `#[ignore]` or need a missing tool, which
-/// it reports as skipped.
-pub fn run_regular(
-    selection: &[String],
-    options: &[String],
-    missing: &MissingTools,
-    results: &mut Results,
-) -> Result<()> {
-    let count = |option: &str| {
-        let mut list = command(Profile::Dev, "list")?;
-        list.args(selection).args([option, "--message-format=oneline"]);
-        output(&mut list).map(|tests| tests.lines().count())
-    };
-    let mut tests = command(Profile::Dev, "run")?;
-    if let Some(filter) = missing.tests() {
-        results.skip(count(&format!("--filterset={filter}"))?, "they need an unavailable tool");
-        tests.arg(format!("--filterset=not ({filter})"));
-    }
-    let reason = "slow tests (cargo xtask e2e), generators, and tests that need outside files";
-    results.skip(count("--run-ignored=only")?, reason);
-    run(tests.args(selection).args(options), results)
 }

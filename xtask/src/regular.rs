@@ -1,20 +1,17 @@
-//! The regular tests: `cargo xtask check` and `cargo xtask test`.
+//! The regular tests: `cargo xtask check`, and the tiers of `cargo xtask test`.
 
-use crate::compile::{self, PROGRAMS, Profile};
+use crate::compile::{self, Profile, TestProgram};
 use crate::process::{output, without_package_variables};
 use crate::report::{Phase, Report, Results};
+use crate::selection::{self, Test, TestSet};
 use crate::tools::MissingTools;
 use crate::tools::table::{CHROMIUM, CLIPPY, LINTS, NEXTEST, NODE, RUSTFMT, TESTS};
 use crate::workspace::Workspace;
-use crate::{libraries, lint, nextest, tools, web};
+use crate::{changed, libraries, lint, nextest, quick, tools, web};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::path::Path;
 use std::process::Command;
-
-/// The packages whose tests need the [`libraries`].
-const USERS_OF_LIBRARIES: [&str; 5] =
-    ["kanjo", "kanjo-apps", "kanjo-bank-files", "kanjo-lab", "kanjo-sql"];
 
 /// Which Rust tests to run, and how.
 #[derive(Args)]
@@ -22,75 +19,179 @@ pub struct Filter {
     /// Run only the Rust tests whose name contains this text.
     #[arg(value_name = "FILTER")]
     text: Option<String>,
-    /// Options of `cargo nextest run`, such as --no-capture.
+    /// Options of `cargo nextest run`, such as --no-capture. The quick tier takes none.
     #[arg(last = true)]
     options: Vec<String>,
 }
 
-/// Lints and tests one package, or runs the unit tests of all libraries.
-pub fn check(name: Option<&str>, filter: Filter) -> Result<()> {
-    let workspace = Workspace::load()?;
-    let package = name.map(|name| workspace.resolve(name)).transpose()?;
-    let all_libraries = || vec!["--workspace".to_owned(), "--lib".to_owned()];
-    let selection = package.map_or_else(all_libraries, compile::test_targets);
-    tools::require(&[&RUSTFMT, &CLIPPY, &NEXTEST])?;
-    lint::format(package)?;
-    let name = package.map_or("", |it| &it.name);
-    let starts_programs = package.is_some_and(|it| it.uses("kanjo-harness"))
-        || matches!(name, "kanjo-lab" | "kanjo-services");
-    let needs_libraries = USERS_OF_LIBRARIES.contains(&name);
-    if starts_programs || needs_libraries || package.is_none_or(|it| it.uses("kanjo-testing")) {
-        let mut missing = tools::provide(TESTS)?;
-        if needs_libraries {
-            libraries::install(&mut missing)?;
-        }
-        // Most tests need few of the tools, and one that lacks its tool fails by itself.
-        missing.reasons().iter().for_each(|reason| eprintln!("\nwarning: {reason}"));
+impl Filter {
+    fn text(&self) -> &str {
+        self.text.as_deref().unwrap_or_default()
     }
-    compile::build_tests(&selection)?;
-    if starts_programs {
-        Profile::Dev.build(&PROGRAMS)?;
-    }
-    let mut command = nextest::command(Profile::Dev, "run")?;
-    command.args(selection).args(filter.text).args(filter.options);
-    nextest::run(&mut command, &mut Results::default())
 }
 
-/// Runs everything that CI runs, and prints a summary.
-pub fn test(filter: Filter) -> Result<()> {
+/// What `cargo xtask test` runs instead of the quick tier, or in addition.
+#[derive(Args)]
+#[group(multiple = false)]
+pub struct Tier {
+    /// Add the lints, and the slower tests of the files that differ from REVISION [default: HEAD].
+    #[arg(long, value_name = "REVISION", require_equals = true)]
+    #[arg(num_args = 0..=1, default_missing_value = "HEAD")]
+    changed: Option<String>,
+    /// Run everything that CI runs. Installs the test tools.
+    #[arg(long)]
+    full: bool,
+    /// Like --full, without the tests of the quick tier.
+    #[arg(long)]
+    rest: bool,
+}
+
+/// Lints and tests one package, or runs the unit tests of all libraries.
+pub fn check(name: Option<&str>, filter: &Filter) -> Result<()> {
+    let workspace = Workspace::load()?;
+    let package = name.map(|name| workspace.resolve(name)).transpose()?;
+    let targets = match package {
+        Some(package) => Vec::from_iter(package.test_programs()),
+        None => {
+            let all = workspace.packages.iter().flat_map(|it| it.test_programs());
+            all.filter(|target| target.kind == ["lib"]).collect()
+        }
+    };
+    tools::require(&[&RUSTFMT, &CLIPPY, &NEXTEST])?;
+    lint::format(package)?;
+    let set = TestSet::new(targets.iter().map(|target| target.name.as_str()));
+    run_with_own_tools(&workspace, set, TestSet::default(), filter, &mut Results::default())
+}
+
+/// Builds and runs the tests of `set` that are not in `except`, after installing what they need.
+fn run_with_own_tools(
+    workspace: &Workspace,
+    set: TestSet<'_>,
+    except: TestSet<'_>,
+    filter: &Filter,
+    results: &mut Results,
+) -> Result<()> {
+    let names = Vec::from_iter(set.programs());
+    let programs = compile::build_programs(workspace, &names)?;
+    let all = selection::list(&programs)?;
+    let is_wanted = |it: &&Test<'_>| {
+        set.contains(it) && !except.contains(it) && it.name.contains(filter.text())
+    };
+    let needed = tools::needed_by(&Vec::from_iter(all.iter().filter(is_wanted)));
+    let mut missing = tools::provide(&needed)?;
+    libraries::install(&needed, &mut missing)?;
+    // Nothing is skipped: a test that lacks its tool fails by itself.
+    missing.reasons().iter().for_each(|reason| eprintln!("\nwarning: {reason}"));
+    let mut command = nextest::command(Profile::Dev, "run")?;
+    command.args(compile::test_targets(workspace, &names)).arg("--filterset");
+    command.arg(format!("{} - {}", set.filterset(), except.among(&programs).filterset()));
+    nextest::run(command.args(&filter.text).args(&filter.options), results)
+}
+
+/// Runs a tier, and prints a summary.
+pub fn test(tier: &Tier, filter: &Filter) -> Result<()> {
     let mut report = Report::start();
-    let mut missing = MissingTools::default();
-    prepare(&mut report, &mut missing);
-    if report.has_failed() {
+    if tier.full || tier.rest {
+        full(if tier.rest { quick::tests() } else { TestSet::default() }, filter, &mut report);
         return report.finish();
     }
-    let selection: Vec<_> =
-        ["--workspace".to_owned()].into_iter().chain(filter.text.clone()).collect();
+    let files = tier.changed.as_deref().map(changed::files).transpose()?;
+    let takes_options = files.is_some() || filter.options.is_empty();
+    ensure!(takes_options, "options after `--` go to nextest: use `cargo xtask check` or --full");
+    quick::run(filter.text(), &mut report);
+    if let Some(files) = files.filter(|_| !report.has_failed()) {
+        add_changed(&files, filter, &mut report);
+    }
+    report.finish()
+}
+
+/// Runs the lints, and those tests of the changed files that the quick tier lacks.
+fn add_changed(files: &[String], filter: &Filter, report: &mut Report) {
+    report.run("lints", |results| {
+        let missing = tools::provide(LINTS)?;
+        results.notes = missing.reasons();
+        lint::without_clippy(&missing, results)
+    });
+    report.run("changed", |results| {
+        let workspace = Workspace::load()?;
+        let rules = changed::rules(&workspace, files);
+        results.notes.push(format!("{} changed files select {rules:?}", files.len()));
+        let set = TestSet::new(rules.iter().map(String::as_str));
+        if set.is_empty() {
+            return Ok(());
+        }
+        // The quick tier may have had all of them.
+        let options = [&["--no-tests=pass".to_owned()], &filter.options[..]].concat();
+        let filter = Filter { text: filter.text.clone(), options };
+        run_with_own_tools(&workspace, set, quick::tests(), &filter, results)
+    });
+    if files.iter().any(|file| file.starts_with("web/")) {
+        report.run("browser tests", |results| {
+            tools::require(&[&CHROMIUM])?;
+            web::build()?;
+            web::test(Profile::Dev, &SMOKE_TESTS, results)
+        });
+    }
+}
+
+/// Playwright's options that select the browser tests of the regular tiers.
+const SMOKE_TESTS: [&str; 2] = ["--grep", "@smoke"];
+
+/// Runs everything that CI runs, apart from the Rust tests in `except`.
+fn full(except: TestSet<'_>, filter: &Filter, report: &mut Report) {
+    let mut missing = MissingTools::default();
+    let programs = prepare(report, &mut missing);
+    if report.has_failed() {
+        return;
+    }
     // The other tests leave a core idle at times, and these need no more than that.
     let mut docs = None;
     std::thread::scope(|scope| {
         if filter.text.is_none() {
             scope.spawn(|| docs = Some(Phase::run("doc tests", doc_tests)));
         }
-        report.run("Rust tests", |results| {
-            results.notes.extend(reduced_tests()?);
-            nextest::run_regular(&selection, &filter.options, &missing, results)
-        });
+        report.run("Rust tests", |it| rust_tests(&programs, &except, filter, &missing, it));
     });
     report.phases.extend(docs);
     if filter.text.is_none() {
         report.run("browser tests", |results| {
             results.unless_missing(missing.among(&[&NODE, &CHROMIUM]), |results| {
-                web::test(Profile::Dev, &["--grep", "@smoke"], results)
+                web::test(Profile::Optimised, &SMOKE_TESTS, results)
             })
         });
-        report.run("demo", |results| results.count(demo(&Profile::Dev.dir()?)));
+        report.run("demo", |results| results.count(demo(&Profile::Optimised.dir()?)));
     }
-    report.finish()
 }
 
-/// Runs the phases before the tests, the quickest first, and stops at a failure.
-fn prepare(report: &mut Report, missing: &mut MissingTools) {
+/// Runs the tests of all programs. Those that are marked `#[ignore]` or need a missing tool are
+/// reported as skipped.
+fn rust_tests(
+    programs: &[TestProgram],
+    except: &TestSet<'_>,
+    filter: &Filter,
+    missing: &MissingTools,
+    results: &mut Results,
+) -> Result<()> {
+    results.notes.extend(reduced_tests()?);
+    let all = selection::list(programs)?;
+    TESTS.iter().try_for_each(|tool| tool.tests().check(&all))?;
+    TestSet::new(changed::COVERAGE.iter().flat_map(|it| it.1).copied()).check(&all)?;
+    let wanted = all.iter().filter(|test| test.name.contains(filter.text()));
+    let (ignored, regular): (Vec<_>, Vec<_>) = wanted.partition(|test| test.is_ignored);
+    let unavailable = missing.tests();
+    let lacking = regular.iter().filter(|it| unavailable.contains(it) && !except.contains(it));
+    results.skip(lacking.count(), "they need an unavailable tool");
+    let reason = "slow tests (cargo xtask e2e), generators, and tests that need outside files";
+    results.skip(ignored.len(), reason);
+    let mut command = nextest::command(Profile::Optimised, "run")?;
+    command.args(["--workspace", "--filterset"]);
+    command.arg(format!("all() - {} - {}", except.filterset(), unavailable.filterset()));
+    nextest::run(command.args(&filter.text).args(&filter.options), results)
+}
+
+/// Runs the phases before the tests, the quickest first, and stops at a failure. Returns the test
+/// programs.
+fn prepare(report: &mut Report, missing: &mut MissingTools) -> Vec<TestProgram> {
     report.run("tools", |results| {
         *missing = tools::provide(&[&[&NEXTEST], LINTS, TESTS, &[&CHROMIUM]].concat())?;
         missing.deny_in_ci()?;
@@ -102,23 +203,26 @@ fn prepare(report: &mut Report, missing: &mut MissingTools) {
         report.run("lints", |results| lint::without_clippy(missing, results));
     }
     if report.has_failed() {
-        return;
+        return Vec::new();
     }
     let install = |results: &mut Results| {
         let listed = missing.reasons().len();
-        libraries::install(missing)?;
+        libraries::install(TESTS, missing)?;
         missing.deny_in_ci()?;
         results.notes = missing.reasons().split_off(listed);
         results.unless_missing(missing.among(&[&NODE]), |_| web::build())
     };
     // The installers mostly wait for the network, so they run beside the compiler.
-    let mut installation = None;
+    let (mut installation, mut programs) = (None, Vec::new());
     std::thread::scope(|scope| {
         scope.spawn(|| installation = Some(Phase::run("libraries", install)));
         // This includes the binaries, since each package with a binary has integration tests.
-        report.run("build", |_| compile::build_tests(&["--workspace"]));
+        report.run("build", |_| {
+            compile::build_tests(Profile::Optimised, &["--workspace"]).map(|it| programs = it)
+        });
     });
     report.phases.extend(installation);
+    programs
 }
 
 /// Returns a note for each file that gives tests fewer random cases in the dev profile.
@@ -138,7 +242,7 @@ fn reduced_tests() -> Result<Vec<String>> {
 fn doc_tests(results: &mut Results) -> Result<()> {
     eprintln!("\n▸ cargo test --workspace --doc");
     // At the lowest priority, so that they cause no timeouts in the tests beside them.
-    let cargo = Profile::Dev.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]);
+    let cargo = Profile::Optimised.cargo(&["test", "--workspace", "--doc", "--no-fail-fast"]);
     let mut command = without_package_variables(Command::new("nice"));
     let ended =
         command.args(["-n", "19"]).arg(cargo.get_program()).args(cargo.get_args()).output()?;

@@ -55,6 +55,15 @@ impl Results {
         self.notes.extend((count > 0).then(|| format!("{count} skipped: {reason}")));
     }
 
+    /// Records a test that has run.
+    pub fn record(&mut self, name: String, time: Duration, has_passed: bool) {
+        match has_passed {
+            true => self.passed += 1,
+            false => self.failed.push(name.clone()),
+        }
+        self.times.push((time, name));
+    }
+
     /// Runs a check, or skips it if `missing` names a tool that it needs.
     pub fn unless_missing(
         &mut self,
@@ -86,12 +95,11 @@ impl Results {
         let report: Junit = quick_xml::de::from_str(xml)?;
         for case in report.testsuite.into_iter().flat_map(|suite| suite.testcase) {
             let name = format!("{} {}", case.program, case.name);
+            let time = Duration::try_from_secs_f64(case.time_s)?;
             match (case.failure, case.skipped) {
-                (Some(_), _) => self.failed.push(name.clone()),
                 (None, Some(_)) => self.skip(1, &name),
-                (None, None) => self.passed += 1,
+                (failure, _) => self.record(name, time, failure.is_none()),
             }
-            self.times.push((Duration::try_from_secs_f64(case.time_s)?, name));
         }
         Ok(())
     }

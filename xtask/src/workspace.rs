@@ -3,7 +3,7 @@
 use crate::process::{cargo, output};
 use anyhow::{Context, Result};
 use serde::Deserialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Deserialize)]
 pub struct Workspace {
@@ -42,6 +42,11 @@ impl Package {
         shipped.map(|it| it.name.as_str())
     }
 
+    /// Returns the targets from which `cargo test` builds a test program.
+    pub fn test_programs(&self) -> impl Iterator<Item = &Target> {
+        self.targets.iter().filter(|target| target.test)
+    }
+
     /// Returns whether the package or its tests depend directly on `name`.
     pub fn uses(&self, name: &str) -> bool {
         self.dependencies.iter().any(|it| it.name == name)
@@ -52,6 +57,12 @@ impl Workspace {
     pub fn load() -> Result<Self> {
         let json = output(&mut cargo(&["metadata", "--no-deps", "--format-version", "1"]))?;
         serde_json::from_str(&json).context("cannot parse the output of cargo metadata")
+    }
+
+    /// Returns a package's directory, relative to the workspace.
+    pub fn dir_of<'a>(&self, package: &'a Package) -> &'a Path {
+        let dir = package.manifest_path.parent().unwrap_or(&package.manifest_path);
+        dir.strip_prefix(&self.workspace_root).unwrap_or(dir)
     }
 
     pub fn package(&self, name: &str) -> Option<&Package> {

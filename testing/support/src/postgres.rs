@@ -85,7 +85,7 @@ impl Postgres {
     /// Panics if PostgreSQL is not installed or does not start.
     #[must_use]
     pub fn start() -> Self {
-        let binaries = find().expect("PostgreSQL is installed by `cargo xtask test`");
+        let binaries = find().expect("PostgreSQL is installed by `cargo xtask tools`");
         Self::start_in(&binaries, &std::env::temp_dir()).expect("PostgreSQL starts")
     }
 
@@ -95,7 +95,7 @@ impl Postgres {
     /// Panics if PostgreSQL is not installed.
     #[must_use]
     pub fn program(name: &str) -> PathBuf {
-        find().expect("PostgreSQL is installed by `cargo xtask test`").join(name)
+        find().expect("PostgreSQL is installed by `cargo xtask tools`").join(name)
     }
 }
 

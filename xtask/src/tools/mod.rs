@@ -16,10 +16,12 @@ pub mod table;
 pub use debian::install_in_system;
 
 use crate::process::{self, cargo, output, run};
+use crate::selection::{Test, TestSet};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rustix::fs::Mode;
 use rustix::process::{geteuid, umask};
 use semver::{Version, VersionReq};
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::PermissionsExt as _;
@@ -48,7 +50,7 @@ pub struct Tool {
     selector: Option<&'static str>,
     /// Completes an installation, given its prefix.
     finish: fn(&Path) -> Result<()>,
-    /// The regular Rust tests that need the tool, as nextest's filter expressions.
+    /// The regular Rust tests that need the tool, as [rules](crate::selection).
     tests: &'static [&'static str],
 }
 
@@ -85,6 +87,11 @@ impl Tool {
         format!("{}-{:08x}", self.name, hasher.finish() >> 32)
     }
 
+    /// Returns the regular Rust tests that need the tool.
+    pub fn tests(&self) -> TestSet<'static> {
+        TestSet::new(self.tests.iter().copied())
+    }
+
     /// Checks the version of the copy in `dir`. An empty path stands for the `PATH`.
     fn check(&self, dir: &Path) -> Result<()> {
         self.check_program(&dir.join(self.probe.split(' ').next().unwrap_or_default()))
@@ -112,7 +119,8 @@ impl Tool {
         }
     }
 
-    fn check_machine_copy(&self) -> Result<()> {
+    /// Checks the copy on the `PATH`, and installs nothing.
+    pub fn check_machine_copy(&self) -> Result<()> {
         self.check(Path::new(""))?;
         for name in self.programs.iter().map(|program| file_name(program)) {
             ensure!(is_on_path(name), "{name} is not on the PATH");
@@ -256,10 +264,9 @@ impl MissingTools {
         names.find(|name| self.0.iter().any(|(missing, _)| missing.name == *name))
     }
 
-    /// Returns a filter expression for the Rust tests that cannot run, if there are any.
-    pub fn tests(&self) -> Option<String> {
-        let filters: Vec<_> = self.0.iter().flat_map(|(tool, _)| tool.tests).copied().collect();
-        (!filters.is_empty()).then(|| filters.join(" | "))
+    /// Returns the Rust tests that cannot run.
+    pub fn tests(&self) -> TestSet<'static> {
+        TestSet::new(self.0.iter().flat_map(|(tool, _)| tool.tests).copied())
     }
 
     /// Returns one sentence for each tool.
@@ -280,6 +287,15 @@ impl MissingTools {
         }
         Ok(())
     }
+}
+
+/// Returns the tools that these tests need.
+pub fn needed_by(tests: &[&Test<'_>]) -> Vec<&'static Tool> {
+    let is_needed = |tool: &&Tool| {
+        let users = tool.tests();
+        tests.iter().any(|test| users.contains(test))
+    };
+    table::TESTS.iter().copied().filter(is_needed).collect()
 }
 
 /// Provides these tools to every later child process, and fails if one is unavailable.
@@ -312,7 +328,8 @@ fn provide_in(cache: &Path, tools: &[&'static Tool]) -> Result<MissingTools> {
     let prefix = |tool: &Tool| cache.join(tool.id());
     let mut missing = MissingTools::default();
     let mut unselected = Vec::new();
-    for &tool in tools {
+    let mut seen = BTreeSet::new();
+    for &tool in tools.iter().filter(|tool| seen.insert(tool.name)) {
         let Some(program) = tool.selector.and_then(env::var_os) else {
             unselected.push(tool);
             continue;
@@ -406,13 +423,13 @@ mod tests {
             name: "--no-such-component",
             versions: ">=2",
             probe: "echo 1.9",
-            tests: &["test(a)", "test(b)"],
+            tests: &["a", "b"],
             ..DEFAULTS
         };
-        const NEW: Tool = Tool { name: "new", probe: "echo 2.1", tests: &["test(c)"], ..OLD };
+        const NEW: Tool = Tool { name: "new", probe: "echo 2.1", tests: &["c"], ..OLD };
         let missing = provide_in(tempfile::tempdir().unwrap().path(), &[&OLD, &NEW]).unwrap();
         assert_eq!(missing.among(&[&NEW, &OLD]), Some(OLD.name));
-        assert_eq!(missing.tests().unwrap(), "test(a) | test(b)");
+        assert!(missing.tests().programs().eq(["a", "b"]));
         let reason = missing.deny().unwrap_err().to_string();
         assert!(reason.contains("its version is 1.9.0, but >=2 is required"), "{reason}");
     }

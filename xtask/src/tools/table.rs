@@ -8,7 +8,7 @@ use super::Source::{Conda, Crate, Debian, Rustup};
 use super::{Tool, conda, debian};
 
 /// The tools of the lints.
-pub const LINTS: &[&Tool] = &[&RUSTFMT, &CLIPPY, &CARGO_DENY, &ACTIONLINT, &SHELLCHECK];
+pub const LINTS: &[&Tool] = &[&RUSTFMT, &CLIPPY, &CARGO_DENY, &ACTIONLINT, &SHELLCHECK, &NODE];
 
 /// The tools that the Rust tests start.
 pub const TESTS: &[&Tool] = &[
@@ -47,7 +47,7 @@ pub(super) const DEFAULTS: Tool = Tool {
 };
 
 /// The tests that run the commands of the documentation, which use many tools.
-const PAGES: &str = "binary(sql) & test(/^docs::pages::/)";
+const PAGES: &str = "sql docs::pages:: docs::released::";
 
 pub const RUSTFMT: Tool = Tool {
     name: "rustfmt",
@@ -62,7 +62,7 @@ pub const CLIPPY: Tool = Tool {
     versions: ">=0.1.95",
     probe: "cargo-clippy --version",
     source: Rustup,
-    tests: &["test(clippy_sees_every_crate)"],
+    tests: &["xtask compile::tests::clippy_sees_every_crate"],
     ..DEFAULTS
 };
 
@@ -124,7 +124,7 @@ pub const CHROMIUM: Tool = Tool {
     ..DEFAULTS
 };
 
-const CURL: Tool = Tool {
+pub const CURL: Tool = Tool {
     name: "curl",
     versions: ">=7.88",
     probe: "curl --version",
@@ -132,9 +132,9 @@ const CURL: Tool = Tool {
     programs: &["bin/curl"],
     tests: &[
         PAGES,
-        "binary(apps) & test(/^(openapi|wallets)::/)",
-        "binary(cli) & test(/^(recovery|recovery_runbooks|security|upgrade|web)::/)",
-        "binary(node) & test(/^passkeys::/)",
+        "apps openapi:: wallets::",
+        "cli recovery:: recovery_runbooks:: security:: upgrade:: web::",
+        "node passkeys::",
     ],
     ..DEFAULTS
 };
@@ -145,7 +145,7 @@ const FAKETIME: Tool = Tool {
     probe: "faketime --version",
     source: Conda(&["libfaketime=0.9.8"]),
     programs: &["bin/faketime"],
-    tests: &["binary(apps) & test(/^retirement::/)", "binary(cli) & test(/^clock::/)"],
+    tests: &["apps retirement::", "cli clock::"],
     ..DEFAULTS
 };
 
@@ -155,7 +155,7 @@ const HAPROXY: Tool = Tool {
     probe: "haproxy -v",
     source: Debian(&["haproxy"]),
     programs: &["usr/sbin/haproxy"],
-    tests: &["binary(node) & test(/^passkeys::/)"],
+    tests: &["node passkeys::"],
     ..DEFAULTS
 };
 
@@ -165,7 +165,7 @@ pub const HELM: Tool = Tool {
     probe: "helm version --short",
     source: Conda(&["kubernetes-helm=4.2.0"]),
     programs: &["bin/helm"],
-    tests: &["binary(cli) & test(/^deploy::chart::/)"],
+    tests: &["cli deploy::chart::"],
     ..DEFAULTS
 };
 
@@ -186,10 +186,7 @@ pub const JDK: Tool = Tool {
     programs: &["bin/java", "bin/javac", "bin/mvn"],
     prologue: r#"export JAVA_HOME="$prefix/lib/jvm""#,
     finish: conda::trust_machine_authorities,
-    tests: &[
-        "binary(apps) & test(/^(java|retirement|zones)::/)",
-        "binary(sql) & test(/^clients::/)",
-    ],
+    tests: &["apps java:: retirement:: zones::", "sql clients::"],
     ..DEFAULTS
 };
 
@@ -199,7 +196,7 @@ const JQ: Tool = Tool {
     probe: "jq --version",
     source: Conda(&["jq=1.8.1"]),
     programs: &["bin/jq"],
-    tests: &[PAGES, "binary(apps) & test(/^(openapi|wallets)::/)"],
+    tests: &[PAGES, "apps openapi:: wallets::"],
     ..DEFAULTS
 };
 
@@ -209,7 +206,7 @@ const MINISIGN: Tool = Tool {
     probe: "minisign -v",
     source: Debian(&["minisign"]),
     programs: &["usr/bin/minisign"],
-    tests: &["binary(cli) & test(/^upgrade::/)"],
+    tests: &["cli upgrade::"],
     ..DEFAULTS
 };
 
@@ -225,11 +222,7 @@ const MOSQUITTO: Tool = Tool {
         "bin/mosquitto_rr",
         "bin/mosquitto_sub",
     ],
-    tests: &[
-        "test(pages::operating_message_queue)",
-        "binary(cli) & test(/^message_queue::/)",
-        "binary(events) & test(/^mqtt::/)",
-    ],
+    tests: &["sql docs::pages::operating_message_queue", "cli message_queue::", "events mqtt::"],
     ..DEFAULTS
 };
 
@@ -242,9 +235,9 @@ pub const NODE: Tool = Tool {
     programs: &["bin/node", "bin/npm", "bin/npx"],
     tests: &[
         PAGES,
-        "binary(apps) & test(/^(contracts|retirement|typescript|zones)::/)",
-        "binary(kanjo-lab) & test(/^bridge::/)",
-        "binary(sql) & test(/^clients::/)",
+        "apps contracts:: retirement:: typescript:: zones::",
+        "kanjo_lab bridge::",
+        "sql clients::",
     ],
     ..DEFAULTS
 };
@@ -266,9 +259,9 @@ pub(super) const POSTGRESQL: Tool = Tool {
     ],
     tests: &[
         PAGES,
-        "binary(cli) & test(/^upgrade::/)",
-        "binary(sql_server) & test(/^(differential|journal::mirrored|locks::scenarios|mirror|retirement)::/)",
-        "binary(sql) & test(/^(clients|mirror|process|sql|sql_access)::/)",
+        "cli upgrade::",
+        "sql_server differential:: journal::mirrored:: locks::scenarios:: mirror:: retirement::",
+        "sql clients:: mirror:: process:: sql:: sql_access::",
     ],
     ..DEFAULTS
 };
@@ -279,7 +272,7 @@ pub const PROCPS: Tool = Tool {
     probe: "pgrep --version",
     source: Debian(&["procps"]),
     programs: &["bin/kill", "bin/ps", "usr/bin/pgrep", "usr/bin/pkill"],
-    tests: &["binary(/^(apps|cli|events|relay|sentinel|sql|sql_server)$/)"],
+    tests: &["apps", "cli", "events", "relay", "sentinel", "sql", "sql_server"],
     ..DEFAULTS
 };
 
@@ -289,7 +282,7 @@ const PROMETHEUS: Tool = Tool {
     probe: "promtool --version",
     source: Debian(&["prometheus"]),
     programs: &["usr/bin/prometheus", "usr/bin/promtool"],
-    tests: &["binary(cli) & test(/^deploy::prometheus::/)"],
+    tests: &["cli deploy::prometheus::"],
     ..DEFAULTS
 };
 
@@ -301,10 +294,10 @@ pub const PYTHON: Tool = Tool {
     programs: &["bin/python3"],
     tests: &[
         PAGES,
-        "binary(apps) & test(/^(openapi|python|retirement|wallets|zones)::/)",
-        "binary(bank_files)",
-        "binary(cli) & test(/^(bank|bank_interbank|monitoring)::/)",
-        "binary(sql) & test(/^clients::/)",
+        "apps openapi:: python:: retirement:: wallets:: zones::",
+        "bank_files",
+        "cli bank:: bank_interbank:: monitoring::",
+        "sql clients::",
     ],
     ..DEFAULTS
 };
@@ -316,7 +309,7 @@ const RABBITMQ: Tool = Tool {
     source: Conda(&["rabbitmq-server=3.13.7"]),
     programs: &["bin/epmd", "lib/rabbitmq/sbin/rabbitmq-server", "lib/rabbitmq/sbin/rabbitmqctl"],
     prologue: r#"PATH="$prefix/bin:$PATH""#,
-    tests: &["binary(cli) & test(/^message_queue::/)", "binary(events) & test(/^amqp::/)"],
+    tests: &["cli message_queue::", "events amqp::"],
     ..DEFAULTS
 };
 
@@ -328,11 +321,7 @@ const SOFTHSM: Tool = Tool {
     programs: &["usr/bin/softhsm2-util"],
     prologue: r#"set -- --module "$prefix/usr/lib/softhsm/libsofthsm2.so" "$@""#,
     variable: Some(("KANJO_SOFTHSM_MODULE", "usr/lib/softhsm/libsofthsm2.so")),
-    tests: &[
-        "test(pages::operating_wallets_manager)",
-        "binary(apps) & test(/^wallets::/)",
-        "binary(sql) & test(/^sql_access::/)",
-    ],
+    tests: &["sql docs::pages::operating_wallets_manager", "apps wallets::", "sql sql_access::"],
     ..DEFAULTS
 };
 
@@ -343,7 +332,7 @@ const SWTPM: Tool = Tool {
     source: Debian(&["swtpm"]),
     programs: &["usr/bin/swtpm"],
     prologue: r#"LD_LIBRARY_PATH="$LD_LIBRARY_PATH:$prefix/usr/lib/$arch-linux-gnu/swtpm""#,
-    tests: &["binary(cli) & test(/^attestor::/)", "binary(sentinel) & test(/^tpm::/)"],
+    tests: &["cli attestor::", "sentinel tpm::"],
     ..DEFAULTS
 };
 
@@ -353,7 +342,7 @@ const XMLLINT: Tool = Tool {
     probe: "xml2-config --version",
     source: Conda(&["libxml2=2.15.1", "libxml2-devel=2.15.1"]),
     programs: &["bin/xml2-config", "bin/xmllint"],
-    tests: &["binary(bank_files)", "binary(cli) & test(/^(bank|bank_interbank)::/)"],
+    tests: &["bank_files", "cli bank:: bank_interbank::"],
     ..DEFAULTS
 };
 
@@ -363,7 +352,7 @@ const XZ: Tool = Tool {
     probe: "xz --version",
     source: Conda(&["xz=5.8.3"]),
     programs: &["bin/xz"],
-    tests: &["binary(compatibility)"],
+    tests: &["compatibility"],
     ..DEFAULTS
 };
 

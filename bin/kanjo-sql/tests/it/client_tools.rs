@@ -1,5 +1,5 @@
 //! Runs unmodified PostgreSQL clients against a ledger. Their suites are in `testing/pg-clients`.
-//! `cargo xtask test` and `cargo xtask e2e sql` install them; nothing is downloaded here.
+//! `cargo xtask tools` and `cargo xtask e2e sql` install them; nothing is downloaded here.
 
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};

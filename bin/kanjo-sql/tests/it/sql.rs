@@ -1,5 +1,5 @@
 //! End-to-end SQL tests with the real binary: served by `kanjo dev` and `kanjo node`, and queried
-//! with `kanjo sql` and psql (which `cargo xtask test` installs).
+//! with `kanjo sql` and psql (which `cargo xtask tools` installs).
 
 use crate::common;
 use crate::common::{Harness, RunningProcess, program};

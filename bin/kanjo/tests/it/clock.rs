@@ -26,7 +26,7 @@ impl FakeClock {
     fn environment(&self, fakes_monotonic: bool) -> Vec<(String, String)> {
         let found =
             Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
-        let library = found.expect("faketime is installed; 'cargo xtask test' does that").stdout;
+        let library = found.expect("faketime is installed; 'cargo xtask tools' does that").stdout;
         [
             ("LD_PRELOAD", String::from_utf8(library).unwrap().trim()),
             ("FAKETIME_TIMESTAMP_FILE", self.0.to_str().unwrap()),

@@ -96,6 +96,17 @@ fn invariants_hold_for_all_seeds() {
     assert_storage_is_covered(&storage, seeds / 18, seeds / 100);
 }
 
+/// The simulator's part of the quick tier. Two seeds cannot cover every fault and operation.
+#[test]
+fn two_seeds_keep_the_invariants() {
+    let options = Options { faults_ms: Some(2_000), skips_outage: true, ..Options::default() };
+    for seed in 0..2 {
+        let report = simulate(seed, options);
+        assert!(report.violations.is_empty(), "{}", show(&report));
+        assert!(report.acknowledged > 0 && report.proofs > 0, "{}", show(&report));
+    }
+}
+
 #[test]
 fn a_seed_replays_event_by_event() {
     let options = Options { faults_ms: Some(1_500), ..Options::default() };
