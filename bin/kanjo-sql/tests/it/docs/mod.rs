@@ -6,6 +6,7 @@
 mod output;
 mod page;
 mod pages;
+mod released;
 mod shell;
 
 use output::Ids;
@@ -77,20 +78,32 @@ impl Reader<'_> {
     }
 }
 
+/// How far a page is followed.
+#[derive(Clone, Copy, PartialEq)]
+enum Extent {
+    /// Until an exit status is wrong, so that all wrong output is reported.
+    Whole,
+    FirstFailure,
+}
+
 /// Runs a page and returns its failures.
 fn run_page(name: &str, markdown: &str) -> Vec<String> {
-    let steps = page::parse(name, markdown);
+    run_steps(name, &page::parse(name, markdown), &root().join("contracts"), Extent::Whole)
+}
+
+/// Runs steps with `contracts` as their `$CONTRACTS`, and returns their failures.
+fn run_steps(name: &str, steps: &[Step], contracts: &Path, extent: Extent) -> Vec<String> {
     let mut reader = Reader {
         name,
         servers: Vec::new(),
-        shell: Shell::new(),
+        shell: Shell::new(contracts),
         ids: Ids::default(),
         failures: Vec::new(),
     };
     let uses_postgres = steps.iter().any(|step| step.script.contains("127.0.0.1:5432"));
     let _postgres = uses_postgres.then(|| reader.shell.start_postgres());
-    for step in &steps {
-        if !reader.follow(step) {
+    for step in steps {
+        if !reader.follow(step) || (extent == Extent::FirstFailure && !reader.failures.is_empty()) {
             break;
         }
     }
@@ -100,11 +113,18 @@ fn run_page(name: &str, markdown: &str) -> Vec<String> {
     reader.failures
 }
 
-fn markdown_files(dir: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
-    let files =
-        paths.flat_map(|path| if path.is_dir() { markdown_files(&path) } else { vec![path] });
-    files.filter(|path| path.extension().is_some_and(|it| it == "md")).collect()
+/// Returns the paths of the files below `dir`, relative to it and sorted.
+fn files(dir: &Path) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(dir).unwrap().map(Result::unwrap) {
+        let name = entry.file_name().into_string().unwrap();
+        match entry.path().is_dir() {
+            true => found.extend(files(&entry.path()).iter().map(|it| format!("{name}/{it}"))),
+            false => found.push(name),
+        }
+    }
+    found.sort();
+    found
 }
 
 fn root() -> PathBuf {
@@ -118,8 +138,9 @@ fn assert_runs_as_shown(name: &str) {
 
 #[test]
 fn every_page_with_commands_has_a_test() {
-    for path in markdown_files(&root().join("docs")).into_iter().chain([root().join("README.md")]) {
-        let name = path.strip_prefix(root()).unwrap().to_str().unwrap();
+    let pages = files(&root().join("docs")).into_iter().filter(|file| file.ends_with(".md"));
+    for name in pages.map(|page| format!("docs/{page}")).chain(["README.md".to_owned()]) {
+        let (name, path) = (name.as_str(), root().join(&name));
         let has_commands = !page::parse(name, &fs::read_to_string(&path).unwrap()).is_empty();
         let is_tutorial = name == "docs/start.md" || name.starts_with("docs/guides/");
         assert!(has_commands || !is_tutorial, "{name} must have commands that run");

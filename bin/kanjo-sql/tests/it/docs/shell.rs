@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::net::TcpStream;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -18,8 +18,8 @@ use std::{env, thread};
 /// Bounds every wait, so that a hang fails the test instead of blocking it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The Solidity examples, and Foundry's tools.
-const CONTRACTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contracts");
+/// Foundry's tools.
+const FOUNDRY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../contracts/node_modules/.bin");
 
 static ADDRESS: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"127\.0\.0\.1:([0-9]+)").unwrap());
 
@@ -100,15 +100,18 @@ fn kill(signal: &str, target: &str) {
 /// The environment of one page.
 pub struct Shell {
     root: tempfile::TempDir,
+    /// The directory of the Solidity examples.
+    contracts: PathBuf,
     ports: HashMap<String, u16>,
     commands: usize,
 }
 
 impl Shell {
-    pub fn new() -> Self {
+    pub fn new(contracts: &Path) -> Self {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("work")).unwrap();
-        let mut shell = Self { root, ports: HashMap::new(), commands: 0 };
+        let mut shell =
+            Self { root, contracts: contracts.to_owned(), ports: HashMap::new(), commands: 0 };
         let state = "export KANJO_NODE=http://127.0.0.1:8480\n\
             export KANJO_SQL=postgresql://127.0.0.1:5433/kanjo\nexport PWD=$HOME/work\n";
         let state = shell.localise(state);
@@ -166,11 +169,12 @@ impl Shell {
         let log = self.root.path().join(format!("{}.log", self.commands));
         let file = File::create(&log).unwrap();
         let (binaries, rest) = (binaries_dir(), env::var("PATH").unwrap());
-        let path = format!("{}:{CONTRACTS}/node_modules/.bin:{rest}", binaries.display());
+        let path = format!("{}:{FOUNDRY}:{rest}", binaries.display());
         let child = Command::new("bash")
             .args(["-e", "-o", "pipefail", "-c", &script])
             .env_clear()
-            .envs([("PATH", &*path), ("LANG", "C.UTF-8"), ("CONTRACTS", CONTRACTS)])
+            .envs([("PATH", &*path), ("LANG", "C.UTF-8")])
+            .env("CONTRACTS", &self.contracts)
             .env("HOME", self.root.path())
             .stdin(Stdio::null())
             .stdout(file.try_clone().unwrap())
