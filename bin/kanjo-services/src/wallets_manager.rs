@@ -252,18 +252,7 @@ fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
             if client != ANY_CLIENT && !credentials.any(|it| client_of(&it.name) == client) {
                 note(&format!("warning: this directory has no API key named '{client}' yet"));
             }
-            directory.update(|settings| {
-                // A limit that is not named stays in force, also if it was that of '*'.
-                let mut limits = settings.limits_of(client);
-                let named = [
-                    (&mut limits.payment_max, &args.payment_max),
-                    (&mut limits.daily_max, &args.daily_max),
-                ];
-                for (limit, amounts) in named.into_iter().filter(|(_, it)| !it.is_empty()) {
-                    *limit = amounts.iter().cloned().collect();
-                }
-                settings.limits.insert(client.to_owned(), limits);
-            })?
+            directory.update(|it| it.set_limits(client, &args.payment_max, &args.daily_max))?
         }
     };
     ctx.output(&settings.limits, || {

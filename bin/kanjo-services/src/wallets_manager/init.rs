@@ -6,9 +6,9 @@
 //!   and undoes no later decision, such as a lower quota or a revoked credential.
 //! - The user, its treasury and its quotas are created in one transaction.
 
-use super::{DataArg, relative_to, require_encrypted, webhook};
+use super::{DataArg, keyring_error, relative_to, require_encrypted, webhook};
 use clap::Args;
-use kanjo_auth::files::{private_dir, read_private, write_private};
+use kanjo_auth::files::{private_dir, read_private};
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Scope, Scopes};
 use kanjo_cli_commands::accounts::quota::operators;
@@ -24,23 +24,12 @@ use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_client::Optional as _;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_custody::{parse_limit, pkcs11};
-use kanjo_types::label::LabelTarget;
-use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, Genesis, Operation, UserId, WalletId};
 use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry};
+use kanjo_wallets::setup::{self, FIRST_CLIENT, FIRST_SCOPES, RANDOM_PASSPHRASE_COST};
 use serde_json::json;
 use std::path::{Path, PathBuf};
-
-/// The quotas that a manager uses up in proportion to its customers and their payments.
-const LIFTED_QUOTAS: [Resource; 4] =
-    [Resource::Users, Resource::Attributes, Resource::StorageBytes, Resource::LogBytes];
-/// The name of the first API key, and what it may do.
-const FIRST_CLIENT: &str = "admin";
-const FIRST_SCOPES: [Scope; 5] =
-    [Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Administer, Scope::Monitor];
-/// A passphrase of 256 random bits cannot be guessed, so it needs no costly derivation.
-const RANDOM_PASSPHRASE_COST: KdfCost = KdfCost { memory_kib: 64, passes: 1, lanes: 1 };
 
 /// Options of `kanjo wallets-manager init`.
 #[derive(Debug, Args)]
@@ -193,11 +182,7 @@ fn generate_key(ctx: &Context, passphrase_file: Option<&Path>) -> CliResult<KeyF
             (Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?, KdfCost::default())
         }
         Some(file) => {
-            let mut bytes = [0; 32];
-            getrandom::fill(&mut bytes).map_err(|error| CliError::new("randomness", error))?;
-            let text = hex::encode(bytes);
-            write_private(file, text.as_bytes())?;
-            (Passphrase::new(text)?, RANDOM_PASSPHRASE_COST)
+            (setup::create_passphrase(file).map_err(keyring_error)?, RANDOM_PASSPHRASE_COST)
         }
     };
     Ok(KeyFile::generate(KEY_NAME, KeyKind::Ed25519, Protection::Passphrase(&passphrase, cost))?)
@@ -217,19 +202,7 @@ fn register(
         let message = format!("'{name}' is the local name of another user, {other}");
         return Err(CliError::new("name_taken", message).hint("repeat this with --name NAME"));
     }
-    let mut operations = vec![
-        Operation::CreateUser { access, number: 0 },
-        Operation::CreateWallet { owner: user, number: 0 },
-        // The console and the explorer show this name.
-        Operation::Label {
-            target: LabelTarget::User(user),
-            external_id: None,
-            category: None,
-            metadata: [("name".to_owned(), name.clone())].into(),
-        },
-    ];
-    let limit = Some(QUOTA_MAX);
-    operations.extend(LIFTED_QUOTAS.map(|resource| Operation::SetQuota { user, resource, limit }));
+    let mut operations = setup::registration(chain, access, name);
     for (token, amount) in &args.fund {
         let token = session.token(token)?;
         let amount = parse_amount(amount, token.decimals)?;

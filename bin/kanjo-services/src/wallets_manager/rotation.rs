@@ -10,7 +10,6 @@ use kanjo_cli_kit::proven::{policy, untrusted};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::access_of;
 use kanjo_client::ProveError;
-use kanjo_client::keys::{KeyError, KeyStore};
 use kanjo_custody::pkcs11;
 use kanjo_types::Access;
 use kanjo_wallets::Keyring;
@@ -96,14 +95,7 @@ fn add_key(ctx: &Context, directory: &Directory, args: &RotateKeyArgs) -> CliRes
     } else {
         let key = ctx.key(&args.new_key)?;
         require_encrypted(&key)?;
-        let public = key.public();
-        if !settings.former_keys.contains(&public) {
-            match KeyStore::new(directory.path()).save(&key.renamed(&settings.key_name(public))?) {
-                Ok(_) | Err(KeyError::Exists(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        public
+        keyring.import(key).map_err(keyring_error)?
     };
     let is_restored = settings.former_keys.contains(&public_key) && {
         let user = settings.user(directory.genesis()?.chain_id());

@@ -122,10 +122,8 @@ pub(super) fn set_default(
     let mut settings = if webhook.exists() {
         webhook.settings().map_err(webhook_error)?
     } else {
-        let (status, defaults) = (&session.status, DeliveryArgs::default());
-        let after = EventId::end_of_block(status.height).in_timeline(status.timeline);
-        let (endpoint, delivery) = (defaults.endpoint(url), defaults.webhook_options());
-        WebhookSettings { endpoint, types: Vec::new(), after, delivery }
+        let status = &session.status;
+        WebhookSettings::new(url, EventId::end_of_block(status.height).in_timeline(status.timeline))
     };
     url.clone_into(&mut settings.endpoint.url);
     webhook.save(directory, &settings).map_err(|error| {

@@ -158,6 +158,22 @@ impl Settings {
     pub fn limits_of(&self, client: &str) -> Limits {
         self.limits.get(client).or_else(|| self.limits.get(ANY_CLIENT)).cloned().unwrap_or_default()
     }
+
+    /// Replaces the limits of a client, each given as pairs of a token and an amount. A limit
+    /// without any pair stays in force, also if it was that of [`ANY_CLIENT`].
+    pub fn set_limits(
+        &mut self,
+        client: &str,
+        payment_max: &[(String, String)],
+        daily_max: &[(String, String)],
+    ) {
+        let mut limits = self.limits_of(client);
+        let named = [(&mut limits.payment_max, payment_max), (&mut limits.daily_max, daily_max)];
+        for (limit, amounts) in named.into_iter().filter(|(_, it)| !it.is_empty()) {
+            *limit = amounts.iter().cloned().collect();
+        }
+        self.limits.insert(client.to_owned(), limits);
+    }
 }
 
 /// The customers whose authority the rotation of a stolen key has revoked. The ledger shows that

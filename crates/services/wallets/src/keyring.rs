@@ -10,7 +10,7 @@ use crate::directory::{Directory, KEY_NAME, KeyEntry, Settings};
 use crate::parties::PartyCache;
 use kanjo_auth::AuthError;
 use kanjo_auth::files::{FileVersion, read_private};
-use kanjo_client::keys::{KeyError, KeyStore, Passphrase};
+use kanjo_client::keys::{KeyError, KeyFile, KeyStore, Passphrase};
 use kanjo_custody::pkcs11::Pkcs11Error;
 use kanjo_custody::{KeySource, SigningKey, SigningKeyError};
 use kanjo_limits::RecentMap;
@@ -118,6 +118,21 @@ impl Keyring {
     ) -> Result<PublicKey, KeyringError> {
         let pin = passphrase_of(&self.directory, pin_file, self.passphrase.as_ref())?;
         Ok(KeySource::Pkcs11 { uri: uri.parse()?, pin }.open()?.public())
+    }
+
+    /// Copies a key file into the directory, unless it has or had that key. Returns its public key.
+    ///
+    /// # Errors
+    /// Returns [`KeyringError`] if the settings cannot be read, or the file cannot be written.
+    pub fn import(&self, key: KeyFile) -> Result<PublicKey, KeyringError> {
+        let (settings, public) = (self.directory.settings()?, key.public());
+        if settings.former_keys.contains(&public) {
+            return Ok(public);
+        }
+        match KeyStore::new(self.directory.path()).save(&key.renamed(&settings.key_name(public))?) {
+            Ok(_) | Err(KeyError::Exists(_)) => Ok(public),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Starts a rotation by adding its key to the settings, once that key has been opened as a

@@ -31,6 +31,7 @@ mod plan;
 mod problem;
 pub mod rotation;
 mod server;
+pub mod setup;
 pub mod webhooks;
 
 pub use keyring::{Keyring, KeyringError};

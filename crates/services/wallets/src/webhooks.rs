@@ -63,6 +63,15 @@ pub struct WebhookSettings {
     pub delivery: WebhookOptions,
 }
 
+impl WebhookSettings {
+    /// Returns the settings that deliver all events after `after` to `url`, with default options.
+    #[must_use]
+    pub fn new(url: &str, after: EventId) -> Self {
+        let endpoint = Endpoint { url: url.to_owned(), ..Endpoint::default() };
+        Self { endpoint, types: Vec::new(), after, delivery: WebhookOptions::default() }
+    }
+}
+
 /// The files of one webhook, which need not exist.
 #[derive(Debug, Clone)]
 pub struct Webhook {
