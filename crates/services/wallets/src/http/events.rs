@@ -253,7 +253,7 @@ impl Manager {
             let Some(id) = id else { return Ok(None) };
             let view = unless_pruned(problem::optional(self.client.movement(id)))?;
             let at = (source.height, source.id.position);
-            view.map_or(Ok(None), |view| self.details(view.as_of(at)))
+            view.map_or(Ok(None), |view| self.details(view.as_of(at), None))
         };
         let in_transaction = |posting| PaymentId { transaction: source.transaction_id, posting };
         let made = match source.kind {

@@ -10,6 +10,7 @@ mod exchanges;
 mod fields;
 mod holds;
 mod kinds;
+mod legs;
 mod lists;
 mod monitoring;
 mod payee_names;

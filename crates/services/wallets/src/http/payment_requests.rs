@@ -126,7 +126,7 @@ impl Manager {
             expires_ms: view.expires_ms,
             reference: view.reference,
             label: self.own_label(view.label),
-            payment: view.payment.map_or(Ok(None), |payment| self.details(payment.into()))?,
+            payment: view.payment.map_or(Ok(None), |payment| self.details(payment.into(), None))?,
         }))
     }
 

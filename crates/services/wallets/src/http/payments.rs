@@ -8,6 +8,7 @@
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
 use super::kinds::{MovementKind, TOP_UP_REFERENCE, WITHDRAWAL_REFERENCE};
+use super::legs::Leg;
 use super::lists::{ListParameters, Step, timeline};
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
@@ -254,7 +255,7 @@ impl Manager {
                 || [PostingKind::Issue, PostingKind::Redeem, PostingKind::Refund].contains(&kind)
         };
         let debits = entries.iter().filter(|it| it.direction == Side::Debit && is_payment(it.kind));
-        let mut payments: Vec<(Payment, JournalEntry)> = Vec::new();
+        let mut payments = Vec::new();
         for debit in debits.filter(|it| is_wanted(it)) {
             let credit = side(debit.posting, Side::Credit);
             let payer_token = credit.and_then(|it| it.counterparty_token);
@@ -266,14 +267,9 @@ impl Manager {
             let [from, to] = wallets.map(|wallet| wallet.map(|it| self.party_of(it)).transpose());
             let from = from?;
             let to = to?;
-            let payer = from.iter().filter(|_| payer_token.is_none());
-            let mut sides = payer.chain(to.iter().filter(|_| payee_token.is_none()));
-            let is_other_leg = |(it, _): &(Payment, _)| {
-                payee_token.is_some()
-                    && it.payer_token.is_some()
-                    && it.id.posting + 1 == debit.posting
-            };
-            if sides.all(Party::is_external) || payments.last().is_some_and(is_other_leg) {
+            let leg = Leg::of(payer_token, payee_token);
+            let shown = Leg::Payee.or_own(from.as_ref(), to.as_ref());
+            if shown.is_none() || (leg.is_some() && leg != shown) {
                 continue;
             }
             let payment = Payment {
@@ -296,18 +292,21 @@ impl Manager {
         Ok(payments)
     }
 
-    /// Describes a node's view of a movement, unless it concerns none of the manager's wallets.
-    pub(super) fn details(&self, mut view: MovementView) -> Result<Option<PaymentDetails>> {
+    /// Describes a node's view of a movement, unless it concerns none of the manager's wallets, or
+    /// none of them paid or received the token `only_in`.
+    pub(super) fn details(
+        &self,
+        mut view: MovementView,
+        only_in: Option<TokenId>,
+    ) -> Result<Option<PaymentDetails>> {
         let sides = [view.from, view.to];
         let [from, to] = sides.map(|side| side.map(|it| self.party_of(it)).transpose());
         let (from, to) = (from?, to?);
-        if from.iter().chain(&to).all(Party::is_external) {
+        let leg = Leg::of(view.payer_token, view.payee_token).unwrap_or(Leg::Payee);
+        let Some(shown) = leg.or_own(from.as_ref(), to.as_ref()) else { return Ok(None) };
+        shown.select(&mut view);
+        if only_in.is_some_and(|token| token != view.token) {
             return Ok(None);
-        }
-        // The manager reads both legs of a payment to another bank, but only the second is its own.
-        if let Some(token) = view.payer_token.take_if(|_| to.iter().all(Party::is_external)) {
-            view.payee_token = Some(std::mem::replace(&mut view.token, token));
-            view.id.posting += 1;
         }
         if view.kind == PostingKind::Claim
             && let Some(payment) = self.repaid(view.id, view.item.as_deref())?
@@ -362,16 +361,6 @@ impl Manager {
         Ok(party.is_some_and(|it| !it.is_external()))
     }
 
-    /// Returns whether a view is the leg of a payment between banks that moved the money of a
-    /// wallet that the manager does not hold.
-    fn is_foreign_leg(&self, view: &MovementView) -> Result<bool> {
-        match (view.payer_token, view.payee_token) {
-            (Some(_), _) => Ok(!self.is_own_wallet(view.to)?),
-            (None, Some(_)) => Ok(!self.is_own_wallet(view.from)?),
-            (None, None) => Ok(false),
-        }
-    }
-
     /// Returns whether a payment failed that the manager did not ask for. Anyone can record such a
     /// payment that names a customer's wallet.
     fn is_foreign_failure(&self, view: &MovementView) -> Result<bool> {
@@ -392,7 +381,7 @@ impl Manager {
     /// Describes the movement with this id as it is now.
     pub(super) fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
         match problem::optional(self.client.movement(id))? {
-            Some(view) if !self.is_foreign_failure(&view)? => self.details(view),
+            Some(view) if !self.is_foreign_failure(&view)? => self.details(view, None),
             _ => Ok(None),
         }
     }
@@ -416,6 +405,7 @@ impl Manager {
         kind: Option<MovementKind>,
     ) -> Result<PaymentList> {
         let mut query = self.list_query(parameters)?;
+        let token = query.token.as_ref().map(|it| self.token(it)).transpose()?.map(|it| it.id);
         let posting_kind = kind.and_then(|it| match it {
             MovementKind::Posting(kind) => Some(kind),
             MovementKind::TopUp | MovementKind::Withdrawal => None,
@@ -427,11 +417,8 @@ impl Manager {
                 let is_foreign_label = query.external_id.is_some()
                     && view.failure.is_some()
                     && view.label.as_ref().is_none_or(|it| it.namespace != self.user);
-                // A node finds a payment between banks by either token, also by the one that
-                // none of the manager's wallets paid or received.
-                let is_other_token = query.token.is_some() && self.is_foreign_leg(&view)?;
-                if !is_foreign_label && !is_other_token && !self.is_foreign_failure(&view)? {
-                    let details = self.details(view)?;
+                if !is_foreign_label && !self.is_foreign_failure(&view)? {
+                    let details = self.details(view, token)?;
                     payments.extend(details.filter(|it| kind.is_none_or(|k| k == it.payment.kind)));
                 }
             }
