@@ -1,27 +1,27 @@
-//! Wallets Managers as processes of their own: their keys, their crashes and their lost answers.
+//! Wallets Managers as processes of their own: their keys and their crashes.
 
-use super::{App, funding, kanjo, yen};
+use super::bodies::{funding, yen};
+use super::{App, kanjo};
 use kanjo_apps::{DevLedger, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
-use serde_json::json;
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use serde_json::Value;
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-/// A ledger, a token, and a registered manager in the directory `a` with 5,000 JPY in its treasury.
+/// A ledger and a registered manager in the directory `a`, with 5,000 JPY in its treasury.
 pub(super) struct Bank {
     pub dev: DevLedger,
-    hsm: SoftHsm,
+    /// The token, if the manager's key is in one.
+    hsm: Option<SoftHsm>,
     key: String,
 }
 
 impl Bank {
     pub(super) fn create(key_uri: Option<&str>) -> Self {
         let dev = DevLedger::start(&["--no-wallets"]);
-        let hsm = SoftHsm::create(dev.dir.path()).unwrap();
+        let hsm = key_uri.map(|_| SoftHsm::create(dev.dir.path()).unwrap());
         let mut bank = Self { dev, hsm, key: String::new() };
         let mut init = bank.command("wallets-manager init --data a --ledger kanjo-dev");
         if let Some(uri) = key_uri {
@@ -39,8 +39,22 @@ impl Bank {
 
     pub(super) fn command(&self, args: &str) -> Command {
         let mut command = self.dev.command("kanjo");
-        self.hsm.attach(&mut command).arg("--json").args(args.split(' '));
+        match &self.hsm {
+            Some(hsm) => hsm.attach(&mut command),
+            None => command.env("KANJO_PASSPHRASE", "a long passphrase"),
+        };
+        command.arg("--json").args(args.split(' '));
         command
+    }
+
+    /// Runs a command that must succeed, and returns its output.
+    pub(super) fn run(&self, args: &str) -> Value {
+        serde_json::from_str(&output(&mut self.command(args))).unwrap()
+    }
+
+    /// Runs a command that must fail, and returns its output.
+    pub(super) fn fail(&self, args: &str) -> Value {
+        serde_json::from_str(&refusal(&mut self.command(args))).unwrap()
     }
 
     fn serve_command(&self, data: &str, nodes: &str) -> Command {
@@ -61,13 +75,6 @@ pub(super) fn refusal(command: &mut Command) -> String {
     let output = command.output().unwrap();
     assert!(!output.status.success());
     String::from_utf8(output.stdout).unwrap()
-}
-
-#[test]
-fn a_manager_does_not_start_with_a_node_of_another_ledger() {
-    let bank = Bank::create(None);
-    let other = DevLedger::start(&["--no-wallets"]);
-    assert!(refusal(&mut bank.serve_command("a", &other.api)).contains("wrong_chain"));
 }
 
 #[test]
@@ -133,96 +140,4 @@ fn requests_that_a_crash_interrupts_are_executed_once_by_another_process() {
         doomed.kill();
     });
     assert_eq!(second.balance("shop"), REQUESTS.to_string());
-}
-
-/// Starts a proxy for the node at `url` that never answers a request that starts with `prefix`,
-/// and passes it on only if `is_delivered`.
-fn lossy_proxy(url: &str, prefix: &'static str, is_delivered: bool) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (own, node) =
-        (listener.local_addr().unwrap(), url.trim_start_matches("http://").to_owned());
-    let relay = move |mut client: TcpStream, mut node: TcpStream| {
-        let (mut from_node, mut to_client) = (node.try_clone()?, client.try_clone()?);
-        thread::spawn(move || std::io::copy(&mut from_node, &mut to_client));
-        let mut buffer = [0; 65_536];
-        loop {
-            let length = client.read(&mut buffer)?;
-            let is_lost = buffer.starts_with(prefix.as_bytes());
-            if is_lost {
-                client.shutdown(Shutdown::Write)?;
-            }
-            if length == 0 || (is_lost && !is_delivered) {
-                return std::io::Result::Ok(());
-            }
-            node.write_all(&buffer[..length])?;
-        }
-    };
-    thread::spawn(move || {
-        for client in listener.incoming() {
-            let (client, node) = (client.unwrap(), TcpStream::connect(&node).unwrap());
-            thread::spawn(move || relay(client, node));
-        }
-    });
-    format!("http://{own}")
-}
-
-#[test]
-fn a_lost_answer_is_an_unknown_outcome_with_the_transaction_id() {
-    let bank = Bank::create(None);
-    let api = &bank.dev.api;
-    let ((_a, direct), (_b, cut_off)) =
-        (bank.serve("a", api), bank.serve("b", &lossy_proxy(api, "POST", true)));
-    direct.open_accounts();
-    let lost = cut_off.post("payments", "lost", yen("7"));
-    lost.is(503, "outcome_unknown");
-    let id = lost.json()["transaction_id"].as_str().unwrap().to_owned();
-    assert_eq!(direct.get(&format!("transactions/{id}")).ok()["result"], "ok");
-    assert_eq!(direct.post("payments", "lost", yen("7")).ok()["transaction_id"], id);
-    assert_eq!(direct.balance("shop"), "7");
-}
-
-#[test]
-fn payments_are_confirmed_although_the_node_never_says_whether_their_bank_has_terms() {
-    let bank = Bank::create(None);
-    let (_manager, app) = bank.serve("a", &lossy_proxy(&bank.dev.api, "GET /v1/interbank", false));
-    app.open_accounts();
-    let pay = |key| assert_eq!(app.post("payments", key, yen("7")).ok()["amount"], "7");
-    thread::scope(|scope| {
-        for key in ["first", "second", "third"] {
-            scope.spawn(move || pay(key));
-        }
-    });
-    assert_eq!(app.balance("shop"), "21");
-}
-
-#[test]
-fn a_repeat_at_another_process_publishes_a_name_whose_salt_was_lost() {
-    let bank = Bank::create(None);
-    let (api, cafe) =
-        (&bank.dev.api, json!({ "external_id": "cafe", "payee_name": "Cafe Sakura" }));
-    let (_a, direct) = bank.serve("a", api);
-    let (_b, cut_off) = bank.serve("b", &lossy_proxy(api, "POST /v1/payee-names", false));
-    kanjo(&bank.dev, "user quota manager --set users=default");
-    direct.post("customers", "cafe", cafe.clone()).is(422, "name_not_attested");
-    kanjo(&bank.dev, "user quota manager --set users=unlimited");
-    let shown = || direct.get("customers/cafe/payee-name").ok();
-    // The first repeat loses its new salt too.
-    for _ in 0..2 {
-        cut_off.post("customers", "cafe", cafe.clone()).is(503, "outcome_unknown");
-        assert_eq!(shown()["status"], "unavailable");
-    }
-    let replies = thread::scope(|scope| {
-        let repeat = |()| scope.spawn(|| direct.post("customers", "cafe", cafe.clone()));
-        [(); 4].map(repeat).map(|it| it.join().unwrap().id())
-    });
-    assert_eq!(replies, [(); 4].map(|()| direct.get("customers/cafe").id()));
-    assert_eq!(shown()["name"], "Cafe Sakura");
-
-    // The repeat of an older request leaves the commitment of a newer one alone.
-    let rename = |app: &App| app.post("customers/cafe/payee-name", "ume", json!({ "name": "Ume" }));
-    rename(&cut_off).is(503, "outcome_unknown");
-    direct.post("customers", "cafe", cafe.clone()).ok();
-    assert_eq!(shown()["status"], "unavailable");
-    rename(&direct).ok();
-    assert_eq!(shown()["name"], "Ume");
 }

@@ -1,7 +1,8 @@
 //! The rotation of a Wallets Manager's key.
 
-use super::processes::{Bank, refusal};
-use super::{App, funding, invoice, kanjo, monthly, sweep, with, yen};
+use super::bodies::{funding, invoice, monthly, sweep, with, yen};
+use super::processes::Bank;
+use super::{App, kanjo};
 use kanjo_apps::{get, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
@@ -10,14 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 impl Bank {
-    fn run(&self, args: &str) -> Value {
-        serde_json::from_str(&output(&mut self.command(args))).unwrap()
-    }
-
-    fn fail(&self, args: &str) -> Value {
-        serde_json::from_str(&refusal(&mut self.command(args))).unwrap()
-    }
-
     /// Returns the ids of the ledger's users who have `key`, as the node lists them.
     fn users_with(&self, key: &Value) -> Vec<Value> {
         let (mut ids, mut query) = (Vec::new(), String::new());
@@ -159,65 +152,4 @@ fn two_processes_serve_while_a_key_in_a_token_is_rotated_across_crashes() {
     c.post(&format!("holds/{hold}/capture"), "", json!({})).ok();
     trade(&c, &a, trades);
     assert_eq!(c.balance("shop"), (15 + 5 * (trades + 1)).to_string());
-}
-
-#[test]
-fn a_stolen_key_loses_its_authority_and_customers_that_cannot_be_rotated_are_listed() {
-    let bank = Bank::create(None);
-    let (_process, app) = bank.serve("a", &bank.dev.api);
-    app.open_accounts();
-    let create = |name: &str| app.post("customers", "", json!({ "external_id": name })).id();
-    let [taken, disguised, suspended, closed] =
-        ["taken", "disguised", "suspended", "closed"].map(create);
-    app.post(&format!("customers/{closed}/close"), "", json!({})).ok();
-    let alice = app.get("customers/alice").id();
-    let thief = |args: &str| bank.run(&format!("{args} --key a/signing-key.json --home thief"));
-    let [new, own] = ["new", "own"].map(|it| bank.run(&format!("key new {it} --home .")));
-    let [new, own] = [&new, &own].map(|it| it["public"].as_str().unwrap());
-    kanjo(&bank.dev, "key new eve --no-passphrase");
-    let eve = kanjo(&bank.dev, "user create eve --key eve --with-wallet");
-    let inside = app.post("holds", "", yen("5")).id();
-    let outside = app.post("holds", "", with(yen("6"), "to", eve["wallet"].clone())).id();
-    let eve = eve["user"].as_str().unwrap();
-    for victim in [&alice, &disguised] {
-        thief(&format!("recovery guardians {victim} {eve} --delay 1s"));
-    }
-    thief(&format!("user rotate-keys {taken} --new-key {own}"));
-    thief(&format!("user rotate-keys {disguised} --new-key {new}"));
-    kanjo(&bank.dev, &format!("user suspend {suspended} --reason FRAUD"));
-
-    let rotate = rotate("a", "keys/new.json");
-    let failures = |report: &Value| {
-        let failures = report["failures"].as_array().unwrap().iter();
-        let mut all: Vec<_> =
-            failures.map(|it| format!("{} {}", it["external_id"], it["reason"])).collect();
-        all.sort();
-        all.join(", ").replace('"', "")
-    };
-    let report = bank.fail(&format!("{rotate} --compromised --abandon 1"));
-    assert_eq!(failures(&report), "suspended signer_suspended, taken keys_changed", "{report}");
-    assert_eq!((&report["finished"], &report["rotated"]), (&json!(false), &json!(4)), "{report}");
-    kanjo(&bank.dev, &format!("user resume {suspended} --reason CLEARED"));
-    thief(&format!("recovery guardians {suspended} {eve} --delay 1s"));
-    thief(&format!("user rotate-keys {suspended} --new-key {new}"));
-    let report = bank.run(&format!("{rotate} --abandon 1"));
-    assert_eq!(failures(&report), "taken keys_changed");
-    assert_eq!((&report["compromised"], &report["rotated"]), (&json!(true), &json!(1)), "{report}");
-    assert_eq!(bank.users_with(&report["old_keys"][0]), [] as [Value; 0]);
-    for victim in [&alice, &disguised, &suspended] {
-        let start =
-            format!("recovery start {victim} --new-key {own} --as eve --home kanjo-dev/home");
-        assert_eq!(bank.fail(&start)["error"]["code"], "no_guardians");
-    }
-
-    // The holds are disputed now. Only a client with the scope `fund` can pay one out.
-    let till = app.with_key(&bank.dev, &bank.dev.dir.path().join("a"), "till", "submit");
-    till.post(&format!("holds/{inside}/capture"), "", json!({})).ok();
-    till.post(&format!("holds/{outside}/capture"), "", json!({})).is(422, "authority_revoked");
-    app.post(&format!("holds/{outside}/capture"), "", json!({})).ok();
-    // The thief cannot bring an abandoned customer back, with guardians of its own.
-    bank.run(&format!("user rotate-keys {taken} --new-key {new} --key keys/own.json --home thief"));
-    app.get("customers/taken").is(404, "unknown_customer");
-    bank.shell("rm a/signing-key.json");
-    assert_eq!(bank.run(&rotate)["customers"], 5);
 }

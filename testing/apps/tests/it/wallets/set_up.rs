@@ -1,7 +1,9 @@
 //! The set-up of a manager, which is the same in development and in production.
 
+use super::app::each;
+use super::bodies::{funding, with};
 use super::processes::refusal;
-use super::{App, each, funding, kanjo, start, with};
+use super::{App, kanjo, start};
 use kanjo_apps::output;
 use kanjo_harness::{RunningProcess, program};
 use serde_json::{Value, json};
@@ -18,14 +20,8 @@ fn dollars(amount: &str) -> Value {
     with(funding(amount), "token", "USD")
 }
 
-#[track_caller]
-fn assert_detail(reply: &super::Reply, code: &str, part: &str) {
-    reply.is(422, code);
-    assert!(reply.json()["detail"].as_str().unwrap().contains(part), "{}", reply.text);
-}
-
 #[test]
-fn the_manager_of_a_development_ledger_is_an_ordinary_user_whose_limits_are_explained() {
+fn a_repeated_set_up_keeps_a_lower_quota_and_the_status_warns_of_the_managers_limits() {
     let (dev, app) = start();
     let limits = kanjo(&dev, "user quota manager")["quotas"]["limits"].take();
     for quota in ["users", "attributes", "storage_bytes", "log_bytes"] {
@@ -33,18 +29,9 @@ fn the_manager_of_a_development_ledger_is_an_ordinary_user_whose_limits_are_expl
     }
 
     kanjo(&dev, &format!("{DOLLAR} --fee-treasury none"));
-    let top_up = || app.post("top-ups", "", dollars("100.00"));
-    assert_detail(&top_up(), "insufficient_funds", "kanjo token issue USD");
     kanjo(&dev, "token issue USD manager 200");
-    top_up().ok();
-    let withdraw = || app.post("withdrawals", "", dollars("100.00"));
-    assert_detail(&withdraw(), "insufficient_funds", "--fee-treasury");
-
-    kanjo(&dev, "user quota manager --set users=2");
-    assert_detail(&app.post("customers", "", json!({})), "quota_exceeded", "'users' of 2");
-    kanjo(&dev, "user quota manager --set users=100 --set attributes=0");
-    let named = json!({ "payee_name": "Carol" });
-    assert_detail(&app.post("customers", "", named), "quota_exceeded", "'attributes' of 0");
+    app.post("top-ups", "", dollars("100.00")).ok();
+    kanjo(&dev, "user quota manager --set attributes=0");
     kanjo(&dev, "user quota manager --set users=2");
     // A repeat must not undo the operator's decision.
     let repeated = kanjo(&dev, "wallets-manager init --data kanjo-dev/wallets --ledger kanjo-dev");
@@ -55,7 +42,7 @@ fn the_manager_of_a_development_ledger_is_an_ordinary_user_whose_limits_are_expl
     assert_eq!(warnings, json!(expected));
 
     kanjo(&dev, "token policy set USD --fee-treasury manager");
-    withdraw().ok();
+    app.post("withdrawals", "", dollars("100.00")).ok();
     kanjo(&dev, "token role set USD issuer=operator,manager:2");
     let warnings = each(&kanjo(&dev, "status")["warnings"], "code");
     assert!(warnings.as_array().unwrap().contains(&json!("too_few_officers")), "{warnings}");

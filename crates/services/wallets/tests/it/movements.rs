@@ -1,8 +1,11 @@
 //! The list of all movements, duplicates, batches, and the actions that need a second officer.
 
-use super::processes::Bank;
-use super::{App, assert_includes, each, funding, invoice, kanjo, split, start, with, yen};
-use kanjo_apps::output;
+use crate::rig::{
+    App, assert_includes, each, funding, invoice, reversible, split, start, with, yen,
+};
+use kanjo_auth::Scope;
+use kanjo_types::money::Role;
+use kanjo_types::{Operation, PaymentId, Policy};
 use serde_json::{Value, json};
 
 fn order(body: Value, number: &str) -> Value {
@@ -54,18 +57,18 @@ fn assert_every_filter_finds_what_matches(app: &App) {
 
 #[test]
 fn movements_are_listed_alike_whether_the_manager_issues_or_has_a_treasury() {
-    let (dev, app) = start();
-    kanjo(&dev, "token role set JPY issuer=manager");
-    assert_every_filter_finds_what_matches(&app);
-    let bank = Bank::create(None);
-    let (_process, app) = bank.serve("a", &bank.dev.api);
-    app.open_accounts();
-    assert_every_filter_finds_what_matches(&app);
+    for is_issuer in [true, false] {
+        let (ledger, manager, app) = start();
+        if is_issuer {
+            ledger.set_role("JPY", Role::Issuer, &[manager.user]);
+        }
+        assert_every_filter_finds_what_matches(&app);
+    }
 }
 
 #[test]
 fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
-    let (dev, app) = start();
+    let (ledger, manager, app) = start();
     let hold = app.post("holds", "", order(yen("100"), "hold")).id();
     let payment = app.post("payments", "", yen("100")).id();
     let requests = [
@@ -75,8 +78,8 @@ fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
         ("withdrawals".to_owned(), order(funding("300"), "out")),
     ];
     let firsts = requests.clone().map(|(path, body)| app.post(&path, "", body).ok());
-    for limit in ["--remove", "--daily-max JPY=1"] {
-        kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limit}"));
+    for daily_max in ["", "JPY=1"] {
+        manager.limit("admin", "", daily_max);
         for ((path, body), first) in requests.iter().zip(&firsts) {
             let again = app.post(path, "", body.clone());
             again.is(422, "external_id_taken");
@@ -90,24 +93,15 @@ fn a_duplicate_names_its_original_whatever_else_is_wrong_with_it() {
     let twin = app.post("customers", "", json!({ "external_id": "alice" })).json();
     assert_eq!(twin["duplicate_of"], app.get("customers/alice").ok()["id"]);
     assert_eq!(kinds(&app, "status=failed"), json!([]));
-    let of_node = kanjo_apps::get(&format!("{}/v1/events?limit=100", dev.api)).unwrap();
+    let of_node = ledger.get("events?limit=100");
     for events in [of_node, app.get("events?limit=100").ok()] {
         assert!(!events.to_string().contains("declined"), "{events}");
     }
-    let shop = firsts[2]["to"]["wallet"].as_str().unwrap();
-    let signer =
-        "--key kanjo-dev/wallets/signing-key.json --passphrase-file kanjo-dev/wallets/passphrase";
-    let pay = format!(
-        "--home kanjo-dev/home pay manager {shop} 1 --token JPY --external-id order {signer}"
-    );
-    let printed = dev.command("kanjo").args(pay.split(' ')).output().unwrap().stderr;
-    let printed = String::from_utf8(printed).unwrap();
-    assert!(printed.contains(firsts[2]["transaction_id"].as_str().unwrap()), "{printed}");
 }
 
 #[test]
 fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
-    let (dev, app) = start();
+    let (_ledger, manager, app) = start();
     let back = |amount| with(with(yen(amount), "from", "shop"), "to", "alice");
     let parts = json!([{ "to": "treasury", "amount": "30" }, { "to": "shop", "remainder": true }]);
     let batch = |last: &'static str| {
@@ -124,11 +118,11 @@ fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
         (&json!("items[2]"), json!("1000"))
     );
     assert_eq!(app.post("batches", "", batch("0")).json()["field"], "items[2].payment.amount");
-    let till = app.with_key(&dev, &dev.data().join("wallets"), "till", "submit");
+    let till = manager.client("till", &[Scope::Submit]);
     till.post("batches", "", batch("70")).is(403, "forbidden");
-    kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=3069");
+    manager.limit("admin", "", "JPY=3069");
     app.post("batches", "", batch("70")).is(403, "signing_limit");
-    kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --remove");
+    manager.remove_limits("admin");
 
     let made = app.post("batches", "once", batch("70"));
     assert_eq!(app.post("batches", "once", batch("70")), made.replayed());
@@ -155,13 +149,14 @@ fn a_batch_is_made_whole_or_not_at_all_and_a_split_is_refunded_whole() {
 
 #[test]
 fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
-    let bank = Bank::create(None);
-    let (dev, (_process, shop)) = (&bank.dev, bank.serve("a", &bank.dev.api));
-    let app = shop.with_key(dev, &dev.dir.path().join("a"), "clerk", "administer,read-all");
-    shop.open_accounts();
-    let token = "token create USD --name Dollar --decimals 2 --issuer operator";
-    kanjo(dev, &format!("{token} --freezable --reversible 7d --fee-bp 100 --fee-to manager"));
-    kanjo(dev, "token issue USD manager 100");
+    let (ledger, manager, _) = start();
+    let shop =
+        manager.client("shop", &[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
+    let app = manager.client("clerk", &[Scope::Administer, Scope::ReadAll]);
+    let both = [manager.user, ledger.operator.id];
+    let fee = manager.fee(100, manager.treasury);
+    ledger.create_token("USD", 2, Policy { fee, ..reversible() });
+    ledger.issue("USD", manager.treasury, "100");
     let dollars = |body| with(body, "token", "USD");
     shop.post("top-ups", "", dollars(funding("100"))).ok();
     let payment = shop.post("payments", "", dollars(yen("12.50"))).id();
@@ -169,23 +164,24 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
     let chargeback = json!({ "payment": payment, "amount": "2.50", "reason": "FRAUD" });
     shop.post("freezes", "", freeze.clone()).is(403, "forbidden");
     app.post("freezes", "", freeze.clone()).is(422, "not_holder");
-    kanjo(dev, "token role set USD freezer=manager,operator:2");
-    kanjo(dev, "token role set USD reverser=manager");
+    ledger.set_role("USD", Role::Freezer, &both);
+    ledger.set_role("USD", Role::Reverser, &[manager.user]);
     assert_includes(
         &app.post("chargebacks", "", chargeback.clone()).ok(),
         &json!({ "status": "done" }),
     );
-    kanjo(dev, "token role set USD reverser=manager,operator:2");
+    ledger.set_role("USD", Role::Reverser, &both);
 
+    let paid: PaymentId = payment.parse().unwrap();
     let propose = |path: &str, body: Value| {
         let proposed = app.post(path, path, body.clone());
         assert_eq!((proposed.status, &proposed.json()["status"]), (202, &json!("proposed")));
         let id = proposed.json()["id"].as_str().unwrap().to_owned();
-        let mut show = dev.command("kanjo");
-        let shown = output(show.args(["--home", "kanjo-dev/home", "action", "show", &id]));
-        assert_eq!(shown.contains("12.50 USD from"), path == "chargebacks", "{shown}");
+        let (ledger, is_chargeback) = (&ledger, path == "chargebacks");
         move |app: &App, path: &str| {
-            kanjo(dev, &format!("action approve {id} --as operator"));
+            let action = id.parse().unwrap();
+            let reversed = is_chargeback.then(|| ledger.client.evidence(paid.transaction).unwrap());
+            ledger.operate(Operation::ApproveAction { action, evidence: Vec::from_iter(reversed) });
             assert_eq!(app.get(&format!("actions/{id}")).ok()["status"], "done");
             assert_eq!(app.post(path, path, body), proposed.replayed());
             id
@@ -210,7 +206,7 @@ fn a_freeze_and_a_chargeback_wait_for_the_second_officer() {
 
 #[test]
 fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declines_nothing() {
-    let (dev, app) = start();
+    let (ledger, manager, app) = start();
     let request = app.post("payment-requests", "", order(invoice("5"), "invoice")).id();
     let hold = app.post("holds", "", order(yen("7"), "stay")).id();
     let early = app.post("payments", "", order(yen("7"), "stay"));
@@ -224,16 +220,16 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
         (format!("holds/{hold}/capture"), json!({}), "already_captured"),
     ] {
         let first = app.post(&path, "", body.clone()).ok();
-        kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=1");
+        manager.limit("admin", "", "JPY=1");
         let second = app.post(&path, "", body);
-        kanjo(&dev, "wallets-manager limit admin --data kanjo-dev/wallets --remove");
+        manager.remove_limits("admin");
         second.is(422, code);
         assert_eq!(second.json()["duplicate_of"], first["transaction_id"]);
     }
     let events = app.get("events?limit=100").ok()["events"].take();
     assert!(!events.to_string().contains("declined"), "{events}");
     assert_eq!(kinds(&app, "status=failed"), json!([]));
-    let of_node = kanjo_apps::get(&format!("{}/v1/events?limit=100", dev.api)).unwrap();
+    let of_node = ledger.get("events?limit=100");
     assert!(!of_node.to_string().contains("declined"), "{of_node}");
     // The money that the issuer gave to the treasury is no top-up.
     assert_eq!(each(&events, "type")[0], "funds.moved");
@@ -242,7 +238,7 @@ fn a_second_payment_of_a_request_or_capture_of_a_hold_names_the_first_and_declin
 
 #[test]
 fn a_capture_after_the_rest_of_a_hold_was_released_is_declined_and_is_no_duplicate() {
-    let (_dev, app) = start();
+    let (_ledger, _manager, app) = start();
     let hold = app.post("holds", "", yen("7")).id();
     let capture = format!("holds/{hold}/capture");
     app.post(&capture, "", json!({ "amount": "3", "keep_rest": true })).ok();
@@ -256,13 +252,10 @@ fn a_capture_after_the_rest_of_a_hold_was_released_is_declined_and_is_no_duplica
 
 #[test]
 fn a_chargeback_that_leaves_a_claim_shows_what_is_owed_until_it_is_repaid() {
-    let (dev, app) = start();
-    kanjo(
-        &dev,
-        "token create USD --name Dollar --decimals 2 --issuer operator --charter regulated",
-    );
-    kanjo(&dev, "token role set USD reverser=manager");
-    kanjo(&dev, "token issue USD manager 200");
+    let (ledger, manager, app) = start();
+    ledger.create_token("USD", 2, Policy::regulated());
+    ledger.set_role("USD", Role::Reverser, &[manager.user]);
+    ledger.issue("USD", manager.treasury, "200");
     let dollars = |body| with(body, "token", "USD");
     let of_shop = |amount| with(dollars(funding(amount)), "customer", "shop");
     app.post("top-ups", "", dollars(funding("100"))).ok();

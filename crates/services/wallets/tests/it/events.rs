@@ -1,38 +1,15 @@
 //! The manager's events, and their delivery to webhooks.
 
-use super::processes::Bank;
-use super::{App, assert_includes, each, funding, invoice, kanjo, monthly, start, stranger};
-use super::{with, yen};
-use kanjo_harness::wait;
+use crate::rig::{App, Manager, assert_includes, each, funding, invoice, monthly, receiver};
+use crate::rig::{reversible, start, wait, with, yen};
+use kanjo_api::events::EventId;
+use kanjo_auth::Scope;
+use kanjo_types::Policy;
+use kanjo_types::money::Role;
+use kanjo_wallets::webhooks::Webhook;
 use serde_json::{Value, json};
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-
-/// Reads one request, and answers with the status that `handle` returns for its event.
-fn serve(socket: TcpStream, handle: &impl Fn(Value) -> u16) -> Option<()> {
-    let mut reader = BufReader::new(&socket);
-    let head = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-    let length = |line: String| line.strip_prefix("content-length: ")?.parse().ok();
-    let mut body = vec![0; head.filter_map(length).last()?];
-    reader.read_exact(&mut body).ok()?;
-    let status = handle(serde_json::from_slice::<Value>(&body).unwrap()["data"].take());
-    write!(&socket, "HTTP/1.1 {status} \r\nconnection: close\r\ncontent-length: 0\r\n\r\n").ok()
-}
-
-/// Starts a receiver with a thread for each request, and returns its URL.
-fn receiver(handle: impl Fn(Value) -> u16 + Send + Sync + 'static) -> String {
-    let (listener, handle) = (TcpListener::bind("127.0.0.1:0").unwrap(), Arc::new(handle));
-    let url = format!("http://{}/hook", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for socket in listener.incoming().map_while(Result::ok) {
-            let handle = handle.clone();
-            std::thread::spawn(move || serve(socket, &*handle));
-        }
-    });
-    url
-}
 
 fn events(app: &App) -> Vec<Value> {
     serde_json::from_value(app.get("events?limit=1000").ok()["events"].take()).unwrap()
@@ -40,12 +17,12 @@ fn events(app: &App) -> Vec<Value> {
 
 #[test]
 fn events_carry_the_objects_that_the_routes_returned_at_their_time() {
-    let (dev, app) = start();
-    let options = "--decimals 2 --issuer operator --fee-bp 200 --fee-to operator --reversible 7d";
-    kanjo(&dev, &format!("token create USD --name Dollar --freezable {options}"));
-    kanjo(&dev, "token issue USD manager 1000");
-    kanjo(&dev, "token role set USD freezer=manager");
-    kanjo(&dev, "token role set USD reverser=manager");
+    let (ledger, manager, app) = start();
+    let fee = manager.fee(200, ledger.operator.wallet);
+    ledger.create_token("USD", 2, Policy { fee, ..reversible() });
+    ledger.issue("USD", manager.treasury, "1000");
+    ledger.set_role("USD", Role::Freezer, &[manager.user]);
+    ledger.set_role("USD", Role::Reverser, &[manager.user]);
     let dollars = |body| with(body, "token", "USD");
     let mut expected = Vec::new();
     let mut note = |kind: &str, member: &str, path: String| {
@@ -80,7 +57,7 @@ fn events_carry_the_objects_that_the_routes_returned_at_their_time() {
     note("withdrawal.declined", "payment", format!("payments/{}-0", declined.as_str().unwrap()));
     app.post("freezes", "", json!({ "customer": "shop", "token": "USD", "reason": "X" })).ok();
     note("customer.frozen", "customer", "customers/shop".to_owned());
-    stranger(&dev, "eve");
+    ledger.stranger();
 
     let all = events(&app);
     for (kind, member, object) in &expected {
@@ -97,19 +74,14 @@ fn events_carry_the_objects_that_the_routes_returned_at_their_time() {
         inbox.lock().unwrap().push(event);
         204
     });
-    kanjo(
-        &dev,
-        &format!("wallets-manager webhook all --url {url} --after 0 --data kanjo-dev/wallets"),
-    );
+    manager.webhook("all", &url, |_| {});
     wait("all events arrive", || received.lock().unwrap().len() == all.len());
     assert!(all.iter().all(|event| received.lock().unwrap().contains(event)));
 }
 
 #[test]
-fn a_failing_event_holds_up_only_its_customer_is_parked_and_survives_a_kill() {
-    let bank = Bank::create(None);
-    let (process, app) = bank.serve("a", &bank.dev.api);
-    app.open_accounts();
+fn a_failing_event_holds_up_only_its_customer_is_parked_and_survives_a_crash() {
+    let (ledger, manager, app) = start();
     let (received, is_repaired) =
         (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
     let (inbox, accepts_all) = (received.clone(), is_repaired.clone());
@@ -120,11 +92,15 @@ fn a_failing_event_holds_up_only_its_customer_is_parked_and_survives_a_kill() {
         inbox.lock().unwrap().push(event["external_id"].take());
         200
     });
-    let configure = |park_after_s: u32| {
-        let options = format!("--url {url} --type top_up.* --park-after {park_after_s}");
-        kanjo(&bank.dev, &format!("wallets-manager webhook shop {options} --data a"))
+    let after = EventId::end_of_block(ledger.client.status().unwrap().height);
+    let configure = |manager: &Manager, park_after_s| {
+        let webhook = manager.webhook("shop", &url, |settings| {
+            (settings.types, settings.after) = (vec!["top_up.*".into()], after);
+            settings.delivery.park_after_s = park_after_s;
+        });
+        std::fs::read(webhook.secret_file()).unwrap()
     };
-    let secret = configure(3_600)["secret"].take();
+    let secret = configure(&manager, 3_600);
     for (customer, id) in [("alice", "poison"), ("alice", "behind"), ("shop", "other")] {
         let body = with(with(funding("1"), "customer", customer), "external_id", id);
         app.post("top-ups", "", body).ok();
@@ -137,29 +113,28 @@ fn a_failing_event_holds_up_only_its_customer_is_parked_and_survives_a_kill() {
     let attempts = app.get("webhooks/shop/deliveries").ok()["deliveries"].take();
     assert!(each(&attempts, "failure").as_array().unwrap().contains(&Value::Null));
 
-    process.kill();
-    assert_eq!(configure(1)["secret"], secret);
-    let (process, _) = bank.serve("a", &bank.dev.api);
+    let manager = manager.crash_and_restart();
+    assert_eq!(configure(&manager, 1), secret);
     wait("it is parked, and the next follows", || {
         received.lock().unwrap().contains(&json!("behind"))
     });
-    process.kill();
-    let (_process, app) = bank.serve("a", &bank.dev.api);
+    let manager = manager.crash_and_restart();
+    let app = manager.admin();
     let parked = app.get("webhooks/shop/parked").ok()["deliveries"].take();
     assert_eq!(each(&parked, "type"), json!(["top_up.succeeded"]));
     let metrics = || app.send("GET", "/metrics", "", "").unwrap().text;
     wait("it alerts", || metrics().contains("kanjo_wallets_webhook_parked{webhook=\"shop\"} 1"));
 
-    app.post("webhooks/shop/replay", "", json!({})).is(403, "forbidden");
-    let admin = app.with_key(&bank.dev, &bank.dev.dir.path().join("a"), "ops", "administer");
+    let till =
+        manager.client("till", &[Scope::Submit, Scope::ReadAll, Scope::Fund, Scope::Monitor]);
+    till.post("webhooks/shop/replay", "", json!({})).is(403, "forbidden");
+    let admin = manager.client("ops", &[Scope::Administer]);
     admin.post("webhooks/shop/replay?event=1-0-0", "", json!({})).is(404, "unknown_parked_event");
-    let cursor = "--cursor-file a/webhooks/shop/cursor.json";
-    let attempts = || {
-        kanjo(&bank.dev, &format!("events status {cursor}"))["oldest_parked"][0]["attempts"]
-            .as_u64()
-    };
+    let parked = Webhook::named(&manager.directory, "shop").unwrap().parked();
+    let event = parked.ids().unwrap().pop_first().unwrap();
+    let attempts = || parked.get(event).unwrap().map(|it| it.attempts);
     let before = attempts();
-    assert_eq!(kanjo(&bank.dev, &format!("events replay {cursor}"))["events"], 1);
+    assert_eq!(parked.replay(None).unwrap(), 1);
     wait("a replay that fails leaves it parked", || attempts() > before);
     is_repaired.store(true, Ordering::Relaxed);
     wait("the replay is delivered", || {

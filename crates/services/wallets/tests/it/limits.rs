@@ -1,18 +1,16 @@
 //! A client evades neither its limits nor its scopes by any way of paying.
 
-use super::{exchange, funding, invoice, kanjo, monthly, split, start, stranger, sweep, with, yen};
+use crate::rig::{exchange, funding, invoice, monthly, parse, split, start, sweep, with, yen};
+use kanjo_auth::Scope;
 use serde_json::{Value, json};
 
 #[test]
 fn the_limit_per_payment_applies_to_the_whole_of_each_payment() {
-    let (dev, app) = start();
+    let (ledger, manager, app) = start();
     app.stock_shop();
     let [large, small] =
         ["101", "100"].map(|it| app.post("payment-requests", "", invoice(it)).id());
-    kanjo(
-        &dev,
-        "wallets-manager limit admin --data kanjo-dev/wallets --payment-max JPY=100 --payment-max VSM=1",
-    );
+    manager.limit("admin", "JPY=100 VSM=1", "");
     let hold = format!("holds/{}", app.post("holds", "", with(yen("40"), "tolerance", "10")).id());
     let part = json!({ "amount": "30", "keep_rest": true });
     app.post(&format!("{hold}/capture"), "", part).ok();
@@ -49,27 +47,18 @@ fn the_limit_per_payment_applies_to_the_whole_of_each_payment() {
     assert_eq!(swept.ok()["amount"], "19");
     // The ledger enforces the bound, in case money arrives before the split is executed.
     let id = swept.ok()["transaction_id"].take();
-    let view = kanjo_apps::get(&format!("{}/v1/transactions/{}", dev.api, id.as_str().unwrap()));
-    assert!(view.unwrap()["transaction"].to_string().contains("balance_at_most"));
-    kanjo(
-        &dev,
-        &format!(
-            "token issue JPY {} 500",
-            swept.ok()["payments"][0]["from"]["wallet"].as_str().unwrap()
-        ),
-    );
+    let view = ledger.get(&format!("transactions/{}", id.as_str().unwrap()));
+    assert!(view["transaction"].to_string().contains("balance_at_most"));
+    ledger.issue("JPY", parse(&swept.ok()["payments"][0]["from"]["wallet"]), "500");
     assert_eq!(app.post("splits", "all", sweep()), swept.replayed());
 }
 
 #[test]
 fn the_daily_limit_counts_all_that_a_request_can_pay() {
-    let (dev, app) = start();
+    let (_ledger, manager, app) = start();
     app.stock_shop();
     let request = app.post("payment-requests", "", invoice("100")).id();
-    kanjo(
-        &dev,
-        "wallets-manager limit admin --data kanjo-dev/wallets --daily-max JPY=2400 --daily-max VSM=11",
-    );
+    manager.limit("admin", "", "JPY=2400 VSM=11");
     app.post("schedules", "", monthly("1")).is(403, "signing_limit");
     app.post("schedules", "", with(monthly("100"), "times", 15)).is(403, "signing_limit");
     let schedule = app.post("schedules", "", with(monthly("100"), "times", 3)).id();
@@ -87,9 +76,9 @@ fn the_daily_limit_counts_all_that_a_request_can_pay() {
 
 #[test]
 fn only_the_scope_fund_binds_the_treasury_or_pays_other_wallets() {
-    let (dev, app) = start();
-    let (eve, till) =
-        (stranger(&dev, "eve"), app.with_key(&dev, &dev.data().join("wallets"), "till", "submit"));
+    let (ledger, manager, app) = start();
+    let eve = json!(ledger.stranger().wallet);
+    let till = manager.client("till", &[Scope::Submit]);
     app.stock_shop();
     till.post("payments", "", with(yen("100"), "to", "treasury")).ok();
     till.post(

@@ -1,12 +1,17 @@
-//! The REST API of the manager that `kanjo dev` starts.
+//! The basics of the REST API: customers, payments, holds, refusals, repeats and scopes.
 
-use super::{App, assert_includes, funding, kanjo, start, with, yen};
-use kanjo_apps::output;
+use crate::rig::{
+    App, assert_includes, each, funding, now_ms, parse, reversible, start, with, yen,
+};
+use kanjo_auth::{Scope, add_credential};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::transaction::Reserve;
+use kanjo_types::{Access, Amount, Operation, PendingId};
 use serde_json::{Value, json};
 
 #[test]
 fn what_was_posted_can_be_read_back() {
-    let (dev, app) = start();
+    let (ledger, _manager, app) = start();
     let order = with(with(yen("300"), "external_id", "order-1"), "metadata", json!({ "sku": "7" }));
     let payment = app.post("payments", "", order.clone());
     app.post("payments", "", order).is(422, "external_id_taken");
@@ -60,10 +65,8 @@ fn what_was_posted_can_be_read_back() {
     app.post("top-ups", "", funding("1")).is(422, "wallet_closed");
 
     // The operator has registered bob too, but does not hold his key.
-    kanjo(&dev, "key new bob --no-passphrase");
-    let bob =
-        kanjo(&dev, "user create bob --key bob --with-wallet --sponsor operator")["user"].clone();
-    app.get(&format!("customers/{}", bob.as_str().unwrap())).is(404, "unknown_customer");
+    let bob = ledger.stranger().id;
+    app.get(&format!("customers/{bob}")).is(404, "unknown_customer");
     app.post("customers/shop", "", json!({ "category": "merchant" })).ok();
     assert_eq!(app.get("customers").ok()["customers"].as_array().unwrap().len(), 2);
     let merchants = app.get("customers?category=merchant").ok()["customers"].clone();
@@ -72,7 +75,7 @@ fn what_was_posted_can_be_read_back() {
 
 #[test]
 fn invalid_requests_are_refused_and_name_their_field() {
-    let (_dev, app) = start();
+    let (_ledger, _manager, app) = start();
     for (field, value, status, code) in [
         ("amount", json!(12.5), 400, "bad_request"),
         ("amount", json!("1e3"), 400, "bad_request"),
@@ -110,7 +113,7 @@ fn invalid_requests_are_refused_and_name_their_field() {
 
 #[test]
 fn a_repeat_gets_the_first_response_whatever_has_happened_since() {
-    let (dev, app) = start();
+    let (_ledger, manager, app) = start();
     let mut sent = Vec::new();
     let mut post = |path: &str, body: Value| {
         let reply = app.post(path, &format!("key-{}", sent.len()), body.clone());
@@ -130,10 +133,9 @@ fn a_repeat_gets_the_first_response_whatever_has_happened_since() {
     let customer = post("customers", json!({})).id();
     post(&format!("customers/{customer}"), json!({ "category": "a" })).ok();
     post(&format!("customers/{customer}/close"), json!({})).ok();
-    let data = dev.data().join("wallets");
-    let rotated = app.with_key(&dev, &data, "admin@2", "submit,fund");
-    for limit in ["--remove", "--daily-max JPY=1"] {
-        kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limit}"));
+    let rotated = manager.client("admin@2", &[Scope::Submit, Scope::Fund]);
+    for daily_max in ["", "JPY=1"] {
+        manager.limit("admin", "", daily_max);
         for (number, (path, body, first)) in sent.iter().enumerate() {
             assert_eq!(
                 rotated.post(path, &format!("key-{number}"), body.clone()),
@@ -147,14 +149,14 @@ fn a_repeat_gets_the_first_response_whatever_has_happened_since() {
     app.post("holds", "key-3", with(yen("200"), "expires_in_s", 601))
         .is(422, "idempotency_conflict");
     assert_eq!([app.balance("alice"), app.balance("shop")], ["9000", "200"]);
-    let other = app.with_key(&dev, &data, "other", "submit").post("payments", "key-0", yen("100"));
+    let other = manager.client("other", &[Scope::Submit]).post("payments", "key-0", yen("100"));
     assert_ne!(other.id(), payment, "each client has its own keys");
 }
 
 #[test]
 fn concurrent_duplicates_pay_once_and_count_once() {
-    let (dev, app) = start();
-    kanjo(&dev, "wallets-manager limit * --data kanjo-dev/wallets --daily-max JPY=1700");
+    let (_ledger, manager, app) = start();
+    manager.limit("*", "", "JPY=1700");
     app.post("payments", "", with(with(yen("600"), "from", "shop"), "to", "alice"))
         .is(422, "insufficient_funds");
     let replies = std::thread::scope(|scope| {
@@ -171,49 +173,66 @@ fn concurrent_duplicates_pay_once_and_count_once() {
 
 #[test]
 fn setting_one_limit_keeps_the_other() {
-    let (dev, app) = start();
-    let limit =
-        |args| kanjo(&dev, &format!("wallets-manager limit --data kanjo-dev/wallets {args}"));
-    limit("* --daily-max JPY=1300");
-    for args in ["admin --payment-max JPY=400", "* --remove", "admin --payment-max JPY=500"] {
-        limit(args);
-        app.post("payments", "", yen("301")).is(403, "signing_limit");
-    }
-    limit("admin --daily-max JPY=9000");
+    let (_ledger, manager, app) = start();
+    let assert_daily_limit_holds = || app.post("payments", "", yen("301")).is(403, "signing_limit");
+    manager.limit("*", "", "JPY=1300");
+    manager.limit("admin", "JPY=400", "");
+    assert_daily_limit_holds();
+    manager.remove_limits("*");
+    assert_daily_limit_holds();
+    manager.limit("admin", "JPY=500", "");
+    assert_daily_limit_holds();
+    manager.limit("admin", "", "JPY=9000");
     app.post("payments", "", yen("501")).is(403, "signing_limit");
     app.post("payments", "", yen("500")).ok();
 }
 
 #[test]
 fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
-    let (dev, app) = start();
-    for name in ["eve", "bob"] {
-        kanjo(&dev, &format!("key new {name} --no-passphrase"));
-        kanjo(&dev, &format!("user create {name} --key {name} --with-wallet"));
-    }
-    kanjo(&dev, "token issue JPY eve 1000");
+    let (ledger, manager, app) = start();
+    let [eve, bob] = [(); 2].map(|()| ledger.stranger());
     let paid = app.post("payments", "", with(yen("1"), "to", "treasury")).ok();
-    let [alice, treasury] = ["from", "to"].map(|side| paid[side]["wallet"].as_str().unwrap());
-    let reserve = |to: &str, options: &[&str]| {
-        let mut command = dev.command("kanjo");
-        command.args(["--json", "--home", "kanjo-dev/home", "pending", "reserve", "eve", to, "10"]);
-        let printed = output(command.args(["--token", "JPY"]).args(options));
-        format!("holds/{}", printed.split('"').find(|it| it.starts_with("kjp1")).unwrap())
+    let [alice, treasury] = ["from", "to"].map(|side| parse(&paid[side]["wallet"]));
+    let expires_ms = now_ms() + 3_600_000;
+    let hold = |to, agent, linked| {
+        Operation::Reserve(Reserve {
+            token: ledger.token("JPY").id,
+            from: eve.wallet,
+            to,
+            amount: Amount(10),
+            expires_ms,
+            agent,
+            linked,
+            reference: String::new(),
+            tolerance: Amount::ZERO,
+        })
     };
+    let place = |operations: Vec<Operation>| {
+        format!("holds/{}", PendingId::derive(ledger.submit(&eve, operations), 0, 0))
+    };
+    let agent = Some(manager.user);
     for hold in [
-        reserve("bob", &["--agent", "manager"]),
-        reserve(alice, &["--agent", "bob"]),
-        reserve(alice, &["--agent", "manager", "--also", "eve pays 5 JPY to bob"]),
+        place(vec![hold(bob.wallet, agent, false)]),
+        place(vec![hold(alice, Some(bob.id), false)]),
+        place(vec![hold(alice, agent, false), hold(bob.wallet, agent, true)]),
     ] {
         app.get(&hold).is(404, "unknown_hold");
         for verb in ["capture", "release"] {
             app.post(&format!("{hold}/{verb}"), "", json!({})).is(404, "unknown_hold");
         }
     }
-    for (to, options) in
-        [(alice, &["--category", "eve"][..]), (alice, &["--agent", "manager"]), (treasury, &[])]
-    {
-        let [captured, released] = [(); 2].map(|()| reserve(to, options));
+    let label = Operation::Label {
+        target: LabelTarget::Operation(0),
+        external_id: None,
+        category: Some("eve".into()),
+        metadata: [].into(),
+    };
+    for operations in [
+        vec![hold(alice, None, false), label],
+        vec![hold(alice, agent, false)],
+        vec![hold(treasury, None, false)],
+    ] {
+        let [captured, released] = [(); 2].map(|()| place(operations.clone()));
         let open = json!({ "status": "held", "amount": "10", "category": null });
         assert_includes(&app.get(&captured).ok(), &open);
         let capture = json!({ "amount": "7", "category": "sale" });
@@ -230,17 +249,16 @@ fn the_holds_of_other_users_are_settled_only_if_they_are_shown() {
 
 #[test]
 fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
-    let (dev, app) = start();
-    kanjo(&dev, "token create EUR --name Euro --decimals 2 --issuer operator --reversible 7d");
-    kanjo(&dev, "token issue EUR manager 1000");
+    let (ledger, manager, app) = start();
+    ledger.create_token("EUR", 2, reversible());
+    ledger.issue("EUR", manager.treasury, "1000");
     let euros = |amount| with(yen(amount), "token", "EUR");
     app.post("top-ups", "", with(funding("100"), "token", "EUR")).ok();
     let order = with(with(euros("50"), "external_id", "order-4"), "metadata", json!({ "a": "b" }));
     let hold = app.post("holds", "", order).id();
     let capture = app.post(&format!("holds/{hold}/capture"), "", json!({ "amount": "30" })).ok();
     let refund = app.post("refunds", "", json!({ "payment": capture["id"], "amount": "5" })).ok();
-    let transaction = capture["transaction_id"].as_str().unwrap();
-    kanjo(&dev, &format!("reverse {transaction} --token EUR --reason FRAUD --as operator"));
+    ledger.reverse("EUR", parse(&capture["id"]));
     app.post("payments", "", euros("999")).is(422, "insufficient_funds");
 
     let label = json!({ "external_id": "order-4", "metadata": { "a": "b" } });
@@ -253,7 +271,7 @@ fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
     assert_includes(&found[0], &sums);
     let steps = found[0]["timeline"].as_array().unwrap().iter().map(|it| &it["kind"]);
     assert_eq!(json!(Vec::from_iter(steps)), json!(["held", "captured", "refunded", "reversed"]));
-    assert_eq!(super::each(&found, "kind"), json!(["capture", "refund", "reversal"]));
+    assert_eq!(each(&found, "kind"), json!(["capture", "refund", "reversal"]));
     for query in ["customer=shop&token=EUR&min_amount=30", "status=reversed", "kind=capture"] {
         let listed = app.get(&format!("payments?{query}")).ok()["payments"].take();
         assert_eq!(listed, json!([found[0]]), "{query}");
@@ -262,31 +280,17 @@ fn an_order_is_followed_from_its_hold_to_its_reversal_and_listed() {
     let failed = app.get("payments?customer=alice&status=failed").ok()["payments"][0].take();
     assert_includes(&failed, &json!({ "amount": "999.00", "failure": "insufficient_funds" }));
     app.post("refunds", "", json!({ "payment": failed["id"] })).is(422, "not_refundable");
-
-    // The command line agrees.
-    assert_eq!(kanjo(&dev, &format!("payment show {transaction}"))["status"], "reversed");
-    assert_eq!(
-        kanjo(&dev, &format!("tx show {transaction}"))["payments"][0]["reversed_minor"],
-        "2500"
-    );
-    let listed = kanjo(&dev, "payment list --token EUR --min-amount 30 --since 1h");
-    assert_eq!(listed["payments"][0]["id"], capture["id"]);
-    assert_eq!(kanjo(&dev, "hold search --status reversed")["holds"][0]["id"], hold);
 }
 
 #[test]
 fn only_the_scope_fund_moves_money_in_or_out() {
-    let (dev, app) = start();
-    let till = app.with_key(&dev, &dev.data().join("wallets"), "till", "submit");
-    kanjo(&dev, "key new eve --no-passphrase");
-    let eve = kanjo(&dev, "user create eve --key eve --with-wallet")["wallet"].clone();
+    let (ledger, manager, app) = start();
+    let till = manager.client("till", &[Scope::Submit]);
+    let eve = json!(ledger.stranger().wallet);
     // Guardians could give this user its own key back.
-    kanjo(&dev, "key new mole --no-passphrase");
-    let mole =
-        kanjo(&dev, "user create mole --key mole --with-wallet --sponsor operator")["wallet"]
-            .clone();
-    let public = kanjo(&dev, "key show operator")["public"].clone();
-    kanjo(&dev, &format!("user rotate-keys mole --new-key {}", public.as_str().unwrap()));
+    let mole = ledger.stranger();
+    let access = Access::Single(manager.directory.settings().unwrap().newest_key());
+    ledger.submit(&mole, [Operation::RotateKeys { user: mole.id, access }]);
     let to_treasury = till.post("payments", "", with(yen("10"), "to", "treasury")).id();
     for (path, body) in [
         ("top-ups", funding("1")),
@@ -294,7 +298,7 @@ fn only_the_scope_fund_moves_money_in_or_out() {
         ("payments", with(yen("1"), "from", "treasury")),
         ("payments", with(yen("1"), "to", eve.clone())),
         ("holds", with(yen("1"), "to", eve.clone())),
-        ("payments", with(yen("1"), "to", mole)),
+        ("payments", with(yen("1"), "to", json!(mole.wallet))),
         ("refunds", json!({ "payment": to_treasury, "amount": "1" })),
     ] {
         till.post(path, "", body.clone()).is(403, "forbidden");
@@ -302,9 +306,8 @@ fn only_the_scope_fund_moves_money_in_or_out() {
     }
     app.post("payments", "", with(yen("1"), "from", eve)).is(404, "unknown_customer");
     till.get("customers/alice/balances").is(403, "forbidden");
-    let for_ledger =
-        kanjo(&dev, "api-key create reader --scope read-all --data kanjo-dev")["key"].clone();
-    App { key: for_ledger.as_str().unwrap().to_owned(), ..app.clone() }
+    let for_ledger = add_credential(ledger.data(), "reader", &[Scope::ReadAll]).unwrap();
+    App { key: for_ledger.expose().to_owned(), ..app.clone() }
         .get("customers")
         .is(401, "unauthenticated");
     app.get("customers").ok();

@@ -1,33 +1,13 @@
 //! Card holds, splits, exchanges, schedules, payment requests, dry runs and payee names.
 
-use super::{
-    App, assert_includes, each, exchange, funding, invoice, kanjo, monthly, now_ms, split, start,
-    stranger, sweep, with, yen,
-};
-use kanjo_apps::get;
-use kanjo_harness::wait;
+use crate::rig::{App, Ledger, Recorder, User, assert_includes, each, exchange, funding, invoice};
+use crate::rig::{monthly, now_ms, parse, split, start, sweep, wait, with, yen};
+use kanjo_auth::Scope;
+use kanjo_auth::audit::reader::AuditReader;
+use kanjo_types::money::{Direction, OnInsufficientFunds};
+use kanjo_types::transaction::Schedule;
+use kanjo_types::{Amount, Operation, Policy, ScheduleId, WalletId};
 use serde_json::{Value, json};
-
-/// Sends requests with idempotency keys, so that all can be repeated in the end.
-struct Recorder<'a> {
-    app: &'a App,
-    sent: Vec<(String, Value, super::Reply)>,
-}
-
-impl Recorder<'_> {
-    fn post(&mut self, path: &str, body: Value) -> super::Reply {
-        let reply = self.app.post(path, &format!("key-{}", self.sent.len()), body.clone());
-        self.sent.push((path.to_owned(), body, reply.clone()));
-        reply
-    }
-
-    fn assert_repeats_get_the_first_responses(&self) {
-        for (number, (path, body, first)) in self.sent.iter().enumerate() {
-            let repeat = self.app.post(path, &format!("key-{number}"), body.clone());
-            assert_eq!(repeat, first.replayed(), "{path}");
-        }
-    }
-}
 
 /// Creates an item whose time comes as few seconds from now as this machine manages, and returns
 /// its id.
@@ -36,14 +16,30 @@ fn create_soon(app: &App, path: &str, body: impl Fn(u64) -> Value) -> String {
     replies.find(|reply| reply.json()["code"] != "invalid_time").unwrap().id()
 }
 
+/// Has a user schedule a payment of 1 JPY, without the manager.
+fn schedule_tomorrow(ledger: &Ledger, payer: &User, to: WalletId) -> ScheduleId {
+    let schedule = Operation::Schedule(Schedule {
+        token: ledger.token("JPY").id,
+        from: payer.wallet,
+        to,
+        amount: Amount(1),
+        first_ms: now_ms() + 86_400_000,
+        every: None,
+        times: None,
+        on_insufficient_funds: OnInsufficientFunds::Skip,
+        reference: String::new(),
+    });
+    ScheduleId::derive(ledger.submit(payer, [schedule]), 0, 0)
+}
+
 fn amount(amount: &str) -> Value {
     json!({ "amount": amount })
 }
 
 #[test]
 fn a_hold_is_changed_and_captured_in_parts() {
-    let (dev, app) = start();
-    let mut client = Recorder { app: &app, sent: Vec::new() };
+    let (ledger, manager, app) = start();
+    let mut client = Recorder::new(&app);
     let stay = with(with(yen("300"), "external_id", "stay"), "expires_in_s", 3600);
     let placed = client.post("holds", with(stay, "tolerance", "50"));
     assert_includes(&placed.ok(), &json!({ "remaining": "300", "tolerance": "50" }));
@@ -82,12 +78,11 @@ fn a_hold_is_changed_and_captured_in_parts() {
     client.assert_repeats_get_the_first_responses();
     assert_eq!([app.balance("alice"), app.balance("shop")], ["530", "470"]);
 
-    kanjo(&dev, "token create EUR --name Euro --decimals 2 --issuer operator --freezable");
-    kanjo(&dev, "token issue EUR manager 5");
+    ledger.create_token("EUR", 2, Policy { freezable: true, ..Policy::default() });
+    ledger.issue("EUR", manager.treasury, "5");
     let wallet =
         app.post("top-ups", "", with(funding("5"), "token", "EUR")).ok()["to"]["wallet"].take();
-    let wallet = wallet.as_str().unwrap();
-    kanjo(&dev, &format!("freeze {wallet} --token EUR --outgoing --reason FRAUD --as operator"));
+    ledger.freeze("EUR", parse(&wallet), Direction::Outgoing);
     let balances = app.get("customers/alice/balances").ok();
     assert_eq!(each(&balances["balances"], "frozen"), json!([null, "outgoing"]));
     assert_eq!(each(&balances["balances"][1]["freezes"], "direction"), json!(["outgoing"]));
@@ -95,10 +90,10 @@ fn a_hold_is_changed_and_captured_in_parts() {
 
 #[test]
 fn splits_and_exchanges_pay_all_or_nothing_under_one_external_id() {
-    let (_dev, app) = start();
+    let (_ledger, _manager, app) = start();
     app.stock_shop();
     app.post("customers", "", json!({ "external_id": "courier" })).ok();
-    let mut client = Recorder { app: &app, sent: Vec::new() };
+    let mut client = Recorder::new(&app);
     let parts = json!([
         { "to": "courier", "amount": "20" },
         { "to": "treasury", "share": { "numerator": 1, "denominator": 3 } },
@@ -148,8 +143,8 @@ fn splits_and_exchanges_pay_all_or_nothing_under_one_external_id() {
 
 #[test]
 fn a_schedule_shows_its_last_attempt_and_a_request_is_paid_once() {
-    let (dev, app) = start();
-    let mut client = Recorder { app: &app, sent: Vec::new() };
+    let (ledger, _manager, app) = start();
+    let mut client = Recorder::new(&app);
     let soon = |body: Value| {
         let starting = |delay_s| with(body.clone(), "first_ms", now_ms() + 1_000 * delay_s);
         format!("schedules/{}", create_soon(&app, "schedules", starting))
@@ -187,12 +182,9 @@ fn a_schedule_shows_its_last_attempt_and_a_request_is_paid_once() {
     assert_eq!([&rest["schedules"], &list("&status=active")["schedules"]], [&json!([gym]); 2]);
     app.post("schedules", "", with(monthly("1"), "time_zone", "Mars")).is(422, "invalid_time_zone");
 
-    // The manager is an operator here, and so could cancel anyone's schedule.
-    let [shop, _, _] = [gym["to"]["wallet"].clone(), stranger(&dev, "eve"), stranger(&dev, "bob")];
-    let [incoming, foreign] = [shop.as_str().unwrap(), "bob"].map(|to| {
-        let made = kanjo(&dev, &format!("schedule new eve {to} 1 --token JPY --first 24h"));
-        format!("schedules/{}", made["schedule"].as_str().unwrap())
-    });
+    let [eve, bob] = [(); 2].map(|()| ledger.stranger());
+    let [incoming, foreign] = [parse(&gym["to"]["wallet"]), bob.wallet]
+        .map(|to| format!("schedules/{}", schedule_tomorrow(&ledger, &eve, to)));
     app.get(&foreign).is(404, "unknown_schedule");
     app.post(&format!("{foreign}/cancel"), "", json!({})).is(404, "unknown_schedule");
     app.post(&format!("{incoming}/cancel"), "", json!({})).ok();
@@ -224,21 +216,19 @@ fn a_schedule_shows_its_last_attempt_and_a_request_is_paid_once() {
 
 #[test]
 fn a_dry_run_changes_nothing_and_says_nothing_about_other_wallets() {
-    let (dev, app) = start();
-    let (eve, _) = (stranger(&dev, "eve"), stranger(&dev, "fees"));
-    let policy = "--issuer operator --fee-bp 100 --fee-to fees --freezable";
-    kanjo(&dev, &format!("token create EUR --name Euro --decimals 2 {policy}"));
-    kanjo(&dev, "token issue EUR manager 1000");
+    let (ledger, manager, app) = start();
+    let (eve, fee) = (json!(ledger.stranger().wallet), manager.fee(100, ledger.stranger().wallet));
+    ledger.create_token("EUR", 2, Policy { fee, freezable: true, ..Policy::default() });
+    ledger.issue("EUR", manager.treasury, "1000");
     let euros = |body| with(body, "token", "EUR");
     app.stock_shop();
     app.post("top-ups", "", euros(funding("151.50"))).ok();
     let payment = app.post("payments", "", euros(yen("50"))).ok();
-    let limits = "--daily-max EUR=401.5 --daily-max JPY=2000 --daily-max VSM=99";
-    kanjo(&dev, &format!("wallets-manager limit admin --data kanjo-dev/wallets {limits}"));
+    manager.limit("admin", "", "EUR=401.5 JPY=2000 VSM=99");
     let state = || {
-        let height = get(&format!("{}/v1/status", dev.api)).unwrap()["transactions"].take();
-        let audit = kanjo(&dev, "wallets-manager audit --data kanjo-dev/wallets");
-        (height.as_u64().unwrap(), audit)
+        let mut audit = AuditReader::open(&manager.directory.audit()).unwrap();
+        let signatures = audit.by_ref().collect::<Result<Vec<_>, _>>().unwrap().len();
+        (ledger.get("status")["transactions"].as_u64().unwrap(), signatures, audit.hash())
     };
     let before = state();
     let dry_run = |path: &str, body| app.post(&format!("dry-runs/{path}"), "key", body);
@@ -259,9 +249,8 @@ fn a_dry_run_changes_nothing_and_says_nothing_about_other_wallets() {
     }
     dry_run("payments", euros(yen("200.01"))).is(403, "signing_limit");
     assert_eq!(state(), before);
-    let data = dev.data().join("wallets");
-    let [till, reader] = [("till", "submit"), ("reader", "submit,read-all")]
-        .map(|(name, scopes)| app.with_key(&dev, &data, name, scopes));
+    let till = manager.client("till", &[Scope::Submit]);
+    let reader = manager.client("reader", &[Scope::Submit, Scope::ReadAll]);
     till.post("dry-runs/payments", "", yen("1")).is(403, "forbidden");
     reader.post("dry-runs/payments", "", with(yen("1"), "to", eve.clone())).is(403, "forbidden");
 
@@ -277,8 +266,8 @@ fn a_dry_run_changes_nothing_and_says_nothing_about_other_wallets() {
     assert_eq!(each(&json!(unfrozen), "result"), json!(["ok", "insufficient_funds", "ok"]));
     assert_eq!(each(&json!(unfrozen), "is_complete"), json!([false, false, false]));
     assert!(!app.post("payments", "key", yen("1")).is_replayed);
-    for wallet in [&eve, &payment["to"]["wallet"]].map(|it| it.as_str().unwrap()) {
-        kanjo(&dev, &format!("freeze {wallet} --token EUR --reason FRAUD --as operator"));
+    for wallet in [&eve, &payment["to"]["wallet"]] {
+        ledger.freeze("EUR", parse(wallet), Direction::Both);
     }
     assert_eq!(answers(), unfrozen);
     let real = app.post("payments", "", euros(yen("1"))).json();
@@ -287,14 +276,14 @@ fn a_dry_run_changes_nothing_and_says_nothing_about_other_wallets() {
 
 #[test]
 fn a_repeat_does_not_bring_back_a_payee_name() {
-    let (dev, app) = start();
+    let (ledger, _manager, app) = start();
     let name = || app.get("customers/cafe/payee-name").ok()["name"].take();
     let cafe = |name: &str| json!({ "external_id": "cafe", "payee_name": name });
     app.post("customers", "", cafe("Cafe\u{202e}")).is(400, "bad_request");
-    let mut client = Recorder { app: &app, sent: Vec::new() };
+    let mut client = Recorder::new(&app);
     let wallet = client.post("customers", cafe("Cafe Sakura")).ok()["wallet"].take();
-    let at_node = get(&format!("{}/v1/wallets/{}/payee-name", dev.api, wallet.as_str().unwrap()));
-    assert_eq!(at_node.unwrap()["name"], "Cafe Sakura");
+    let at_node = ledger.get(&format!("wallets/{}/payee-name", wallet.as_str().unwrap()));
+    assert_eq!(at_node["name"], "Cafe Sakura");
     app.post("customers", "key-0", cafe("Cafe Ume")).is(422, "idempotency_conflict");
     let renamed = client.post("customers/cafe/payee-name", json!({ "name": "Cafe Ume" })).ok();
     client.assert_repeats_get_the_first_responses();
@@ -308,95 +297,8 @@ fn a_repeat_does_not_bring_back_a_payee_name() {
     let other = app.post("customers/cafe/payee-name", "other", json!({ "name": "Other" })).ok();
     let [first, second] = [renamed, other].map(|change| {
         let id = change["transaction_id"].as_str().unwrap();
-        let view = get(&format!("{}/v1/transactions/{id}", dev.api)).unwrap();
+        let view = ledger.get(&format!("transactions/{id}"));
         view["transaction"]["body"]["salt"].to_string().trim_matches('"').parse::<u64>().unwrap()
     });
     assert_eq!(first >> 16, second >> 16);
-}
-
-#[test]
-fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_refunded() {
-    let (dev, app) = start();
-    let [_, bob] = ["bank-b", "bob"].map(|name| stranger(&dev, name));
-    for symbol in ["BJPY", "RJPY"] {
-        kanjo(
-            &dev,
-            &format!(
-                "token create {symbol} --name Yen --decimals 0 --issuer operator --charter none"
-            ),
-        );
-    }
-    for (tokens, wallet) in [("JPY BJPY", "operator"), ("BJPY JPY", "bank-b")] {
-        let terms = format!("--limit 500 --mode netting --settlement-token RJPY --wallet {wallet}");
-        kanjo(&dev, &format!("interbank agree {tokens} {terms}"));
-    }
-    let to = |payee: Value, amount: &str| json!({ "from": "alice", "to": payee, "token": "JPY", "amount": amount });
-    kanjo(&dev, "wallet bank bob BJPY");
-    let named = app.post("bank", "", json!({ "wallet": "shop", "tokens": ["BJPY"] })).ok();
-    assert_eq!(
-        (&named["tokens"], &app.get("customers/shop").ok()["banks"]),
-        (&json!(["BJPY"]), &json!(["BJPY"]))
-    );
-    let tried = app.post("dry-runs/payments", "", to(json!("shop"), "600")).ok();
-    assert_includes(&tried, &json!({ "result": "ok", "is_complete": false }));
-    assert_eq!(each(&tried["movements"], "payee_token"), json!(["BJPY"]));
-    app.post("payments", "", to(bob.clone(), "600")).is(422, "interbank_limit");
-
-    let mut recorder = Recorder { app: &app, sent: Vec::new() };
-    let outgoing = recorder.post("payments", to(bob.clone(), "300")).ok();
-    assert_includes(&outgoing, &json!({ "token": "JPY", "payee_token": "BJPY", "amount": "300" }));
-    assert_eq!((&outgoing["to"]["wallet"], app.balance("alice")), (&bob, json!("700")));
-    for query in ["", "?customer=alice"] {
-        let listed = app.get(&format!("payments{query}")).ok()["payments"].take();
-        let has_other_bank =
-            |it: &&Value| !it["payee_token"].is_null() || !it["payer_token"].is_null();
-        let [listed] = Vec::from_iter(listed.as_array().unwrap().iter().filter(has_other_bank))[..]
-        else {
-            panic!("{listed}")
-        };
-        assert_includes(listed, &outgoing);
-    }
-    app.post("refunds", "", json!({ "payment": outgoing["id"] })).is(422, "not_wallet_owner");
-
-    let incoming = recorder.post("payments", to(json!("shop"), "100")).ok();
-    assert_includes(&incoming, &json!({ "token": "BJPY", "payer_token": "JPY" }));
-    let of_alice = app.get("payments?customer=alice").ok()["payments"][0]["id"].take();
-    for payment in [&incoming["id"], &of_alice] {
-        let refund = recorder.post("refunds", json!({ "payment": payment, "amount": "40" })).ok();
-        assert_includes(
-            &refund,
-            &json!({ "kind": "refund", "token": "JPY", "payer_token": "BJPY" }),
-        );
-    }
-    let now = app.get(&format!("payments/{}", of_alice.as_str().unwrap())).ok();
-    assert_includes(&now, &json!({ "status": "partly_refunded", "refunded": "80" }));
-    assert_eq!(app.balance("alice"), "680");
-    recorder.assert_repeats_get_the_first_responses();
-
-    // Anyone can issue a token to the treasury, so what it holds names no customer's bank.
-    kanjo(&dev, "token issue BJPY manager 1");
-    app.post("customers", "", json!({ "external_id": "early" })).ok();
-    assert_eq!(app.get("customers/early").ok()["banks"], json!([]));
-    app.post("bank", "", json!({ "wallet": "treasury", "tokens": ["BJPY"] })).ok();
-    app.post("customers", "", json!({ "external_id": "newcomer" })).ok();
-    let asked = json!({ "to": "newcomer", "token": "BJPY", "amount": "7" });
-    let invoice = app.post("payment-requests", "", asked).ok();
-    let path = format!("payment-requests/{}/pay", invoice["id"].as_str().unwrap());
-    let paid = app.post(&path, "", json!({ "from": "alice" })).ok();
-    assert_includes(&paid, &json!({ "token": "BJPY", "payer_token": "JPY", "amount": "7" }));
-    app.post("customers", "", json!({ "external_id": "saver" })).ok();
-    let first = app.post("payments", "", to(json!("saver"), "3")).ok();
-    assert_includes(&first, &json!({ "token": "BJPY", "payer_token": "JPY" }));
-
-    // A list of one token has only what the manager's wallets paid or received in that token.
-    stranger(&dev, "carol");
-    let shop = incoming["to"]["wallet"].as_str().unwrap();
-    kanjo(&dev, &format!("pay carol {shop} 11 --token JPY"));
-    let listed = |token: &str, amount: &str| {
-        let query = format!("payments?token={token}&min_amount={amount}&max_amount={amount}");
-        each(&app.get(&query).ok()["payments"], "token")
-    };
-    assert_eq!([listed("JPY", "300"), listed("BJPY", "300")], [json!(["JPY"]), json!([])]);
-    assert_eq!([listed("JPY", "11"), listed("BJPY", "11")], [json!([]), json!(["BJPY"])]);
-    assert_eq!([listed("JPY", "3"), listed("BJPY", "3")], [json!(["JPY"]), json!(["BJPY"])]);
 }

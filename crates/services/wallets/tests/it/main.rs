@@ -1,0 +1,16 @@
+//! The Wallets Manager, as an application with nothing but an HTTP client sees it.
+//!
+//! The node and the managers run in this process. The tests of the manager's commands, of its
+//! processes and of keys in a PKCS#11 token are in `testing/apps`.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
+
+mod api;
+mod events;
+mod interbank;
+mod limits;
+mod lost_answers;
+mod movements;
+mod payments;
+mod rig;
+mod rotation;
+mod set_up;
