@@ -11,12 +11,14 @@
     reason = "a panic fails the test"
 )]
 
+use jiff::{SignedDuration, Timestamp};
 use kanjo_auth::{AuthDir, LocalApi};
 use kanjo_client::{Client, ClientAuth, ClientError, Limits, ServiceClient};
 use kanjo_harness::{RunningProcess, TestMember, balance, program, wait};
 use kanjo_types::stored::{Block, decode_block};
 use serde_json::Value;
 use std::fs::{self, File};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -43,6 +45,11 @@ pub fn releases() -> Vec<PathBuf> {
     let releases: Vec<_> = entries(&fixtures_dir()).into_iter().filter(|it| it.is_dir()).collect();
     assert!(!releases.is_empty(), "there are no fixtures");
     releases
+}
+
+/// Returns the path of a release's archive of `services` or `storage`.
+pub fn supplement(release: &str, subject: &str) -> PathBuf {
+    fixtures_dir().join(format!("{release}-{subject}.tar.xz"))
 }
 
 /// Runs a program and asserts that it succeeds.
@@ -75,30 +82,69 @@ pub struct Fixture {
     /// The version of the release.
     pub release: String,
     dir: tempfile::TempDir,
+    environment: Vec<(String, String)>,
+    /// How far the clock of every command is set back.
+    clock_offset: SignedDuration,
 }
 
 impl Fixture {
     /// Unpacks each release in turn.
     pub fn all() -> impl Iterator<Item = Self> {
         releases().into_iter().map(|source| {
-            let fixture = Self::unpack(name_of(&source), &source.join("data.tar.xz"));
+            let fixture = Self::unpack(name_of(&source), &[source.join("data.tar.xz")]);
             std::os::unix::fs::symlink(source.join("proofs"), fixture.path("proofs"))
                 .expect("a link");
             fixture
         })
     }
 
-    /// Unpacks the data of a build with genesis version 1, which this build must refuse.
-    pub fn of_earlier_build() -> Self {
-        Self::unpack("earlier build", &fixtures_dir().join("earlier-build.tar.xz"))
+    /// Unpacks a further archive of each release in turn: `services` or `storage`.
+    pub fn all_of(subject: &str) -> impl Iterator<Item = Self> {
+        releases().into_iter().map(move |source| {
+            let release = name_of(&source);
+            Self::unpack(release, &[supplement(release, subject)])
+        })
     }
 
-    fn unpack(release: &str, archive: &Path) -> Self {
+    /// Unpacks the data and proofs of a build with genesis version 1, which this build must refuse.
+    pub fn of_earlier_build() -> Self {
+        let archives = ["earlier-build.tar.xz", "earlier-proofs.tar.xz"];
+        Self::unpack("earlier build", &archives.map(|name| fixtures_dir().join(name)))
+    }
+
+    fn unpack(release: &str, archives: &[PathBuf]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        let mut tar = Command::new("tar");
-        tar.args(["--extract", "--no-same-owner", "--preserve-permissions", "--file"]);
-        run(tar.arg(archive).current_dir(&dir));
-        Self { release: release.to_owned(), dir }
+        for archive in archives {
+            let mut tar = Command::new("tar");
+            tar.args(["--extract", "--no-same-owner", "--preserve-permissions", "--file"]);
+            run(tar.arg(archive).current_dir(&dir));
+        }
+        let release = release.to_owned();
+        Self { release, dir, environment: Vec::new(), clock_offset: SignedDuration::ZERO }
+    }
+
+    /// Sets an environment variable for all later commands.
+    pub fn set_env(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Sets the clock of all later commands back to a minute after the release wrote the fixture.
+    /// It needs libfaketime.
+    pub fn return_to_its_day(&mut self) {
+        let written = self.records("recorded/time")[0].as_i64().expect("a time in seconds");
+        let offset_s = Timestamp::now().as_second() - (written + 60);
+        let mut faketime = Command::new("faketime");
+        let found = faketime.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
+        let library = found.expect("faketime is installed; 'cargo xtask tools' does that").stdout;
+        self.set_env("LD_PRELOAD", String::from_utf8_lossy(&library).trim());
+        self.set_env("FAKETIME", &format!("-{offset_s}"));
+        self.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        self.clock_offset = SignedDuration::from_secs(offset_s);
+    }
+
+    /// Returns the time that commands see, as `--confirm-clock` takes it.
+    pub fn now(&self) -> String {
+        (Timestamp::now() - self.clock_offset).strftime("%FT%TZ").to_string()
     }
 
     /// Returns the absolute path of a file in the copy.
@@ -129,21 +175,28 @@ impl Fixture {
         entries(&self.path("ledgers").join(ledger))
     }
 
-    fn command(&self, words: &str) -> Command {
+    /// Returns a command that runs `kanjo` in the copy.
+    pub fn command(&self, words: &str) -> Command {
         let mut command = Command::new(program());
-        command.current_dir(&self.dir).args(["--json", "--home", "home"]);
-        command.args(["--passphrase-file", "passphrase"]).args(words.split_whitespace());
+        command.current_dir(&self.dir).envs(self.environment.iter().cloned());
+        command.args(["--json", "--home", "home", "--passphrase-file", "passphrase"]);
+        command.args(words.split_whitespace());
         command
+    }
+
+    /// Runs a command, and returns its output as the value or as the error.
+    pub fn output_of(&self, command: &mut Command) -> Result<Value, String> {
+        let output = command.stdin(Stdio::null()).output().expect("kanjo starts");
+        let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
+        json.ok_or_else(|| {
+            let text = [output.stdout, output.stderr].concat();
+            format!("{}: {command:?}: {}", self.release, String::from_utf8_lossy(&text))
+        })
     }
 
     /// Runs `kanjo` in the copy, and returns its output as the value or as the error.
     pub fn try_cli(&self, words: &str) -> Result<Value, String> {
-        let output = self.command(words).stdin(Stdio::null()).output().expect("kanjo starts");
-        let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
-        json.ok_or_else(|| {
-            let text = [output.stdout, output.stderr].concat();
-            format!("{}: kanjo {words}: {}", self.release, String::from_utf8_lossy(&text))
-        })
+        self.output_of(&mut self.command(words))
     }
 
     /// Runs `kanjo` in the copy, asserts that it succeeds and returns its output.
@@ -151,16 +204,55 @@ impl Fixture {
         self.try_cli(words).unwrap_or_else(|error| panic!("{error}"))
     }
 
+    /// Asserts that the commands in `recorded/NAME.jsonl` print what the release printed.
+    pub fn assert_recorded_commands(&self, name: &str) {
+        for record in self.records(&format!("recorded/{name}.jsonl")) {
+            let words = record["command"].as_str().expect("a command");
+            let place = format!("{}: kanjo {words}: output", self.release);
+            assert_contains(&self.cli(words), &record["output"], &place);
+        }
+    }
+
+    /// Asserts that a server answers the queries in `recorded/NAME.answers.jsonl` as the release's
+    /// did.
+    pub fn assert_recorded_answers(&self, name: &str, client: &ServiceClient) {
+        for query in self.records(&format!("recorded/{name}.answers.jsonl")) {
+            let path = query["path"].as_str().expect("a path");
+            let place = format!("{} {name}: {path}", self.release);
+            let mut answer = client.get_json(path);
+            wait(&place, || {
+                // The index may still be catching up.
+                let is_temporary = answer.as_ref().is_err_and(ClientError::is_temporary);
+                if is_temporary {
+                    answer = client.get_json(path);
+                }
+                !is_temporary
+            });
+            let answer = answer.unwrap_or_else(|error| panic!("{place}: {error}"));
+            assert_contains(&answer, &query["answer"], &place);
+        }
+    }
+
+    /// Starts a server in the copy, and waits for its announcement.
+    pub fn serve(&self, words: &str) -> RunningProcess {
+        RunningProcess::start(self.command(&format!("{words} --stop-with-stdin")))
+    }
+
+    /// Confirms that the copy of a standalone ledger replaces the original, and starts its node.
+    pub fn start_node(&self, ledger: &str, options: &str) -> RunningProcess {
+        let (data, height) =
+            (format!("ledgers/{ledger}/node"), &self.ledger_facts(ledger)["height"]);
+        self.cli(&format!("restore confirm --data {data} --original-height {height}"));
+        self.serve(&format!("node --data {data} --listen 127.0.0.1:0 {options}"))
+    }
+
     /// Starts the nodes of a ledger. A standalone node makes no blocks yet, because it does not
     /// believe that so much time has passed.
     pub fn start<'a>(&'a self, ledger: &'a str) -> RunningLedger<'a> {
         let nodes = self.nodes(ledger);
         let (mut standalone, mut members, mut lock) = (None, Vec::new(), None);
-        if let [node] = &nodes[..] {
-            let (data, height) = (node.display(), &self.ledger_facts(ledger)["height"]);
-            self.cli(&format!("restore confirm --data {data} --original-height {height}"));
-            let words = format!("node --data {data} --listen 127.0.0.1:0 --stop-with-stdin");
-            standalone = Some(RunningProcess::start(self.command(&words)));
+        if nodes.len() == 1 {
+            standalone = Some(self.start_node(ledger, ""));
         } else {
             lock = Some(lock_cluster_addresses());
             members.extend(nodes.iter().map(|node| TestMember::open(node)));
@@ -179,8 +271,7 @@ impl Fixture {
         }
         let running = RunningLedger { fixture: self, name: ledger, standalone, members, lock };
         for node in nodes.iter().filter(|_| running.standalone.is_none()) {
-            let (url, auth) = connection(node);
-            let client = ServiceClient::new(&url, Limits::default(), &auth).expect("a client");
+            let client = admin_client(node);
             wait("every member is ready", || client.get("/health/ready").is_ok());
         }
         running
@@ -198,6 +289,22 @@ pub fn lock_cluster_addresses() -> File {
     let file = File::open("/dev/full").expect("a file that all can read");
     file.lock().expect("a lock");
     file
+}
+
+/// Waits until no other test listens at an address that a fixture's files name, and takes it.
+pub fn listen_when_free(address: &str) -> TcpListener {
+    let mut listener = None;
+    wait(&format!("{address} is free"), || {
+        listener = TcpListener::bind(address).ok();
+        listener.is_some()
+    });
+    listener.expect("a listener")
+}
+
+/// Returns a client with the administrator's credential of the node that runs in `data`.
+pub fn admin_client(data: &Path) -> ServiceClient {
+    let (url, auth) = connection(data);
+    ServiceClient::new(&url, Limits::default(), &auth).expect("a client")
 }
 
 /// Returns the address of the node that runs in `data`, and its administrator's credential.
@@ -230,23 +337,7 @@ impl RunningLedger<'_> {
 
     /// Asserts that the first node answers the recorded queries as the release did.
     pub fn assert_recorded_answers(&self) {
-        let (url, auth) = connection(&self.first_node());
-        let client = ServiceClient::new(&url, Limits::default(), &auth).expect("a client");
-        for query in self.fixture.records(&format!("recorded/{}.answers.jsonl", self.name)) {
-            let path = query["path"].as_str().expect("a path");
-            let place = format!("{} {}: {path}", self.fixture.release, self.name);
-            let mut answer = client.get_json(path);
-            wait(&place, || {
-                // The index may still be catching up.
-                let is_temporary = answer.as_ref().is_err_and(ClientError::is_temporary);
-                if is_temporary {
-                    answer = client.get_json(path);
-                }
-                !is_temporary
-            });
-            let answer = answer.unwrap_or_else(|error| panic!("{place}: {error}"));
-            assert_contains(&answer, &query["answer"], &place);
-        }
+        self.fixture.assert_recorded_answers(self.name, &admin_client(&self.first_node()));
     }
 
     /// Returns the blocks that the release wrote.
@@ -270,7 +361,7 @@ impl RunningLedger<'_> {
     pub fn assert_continues(self) {
         let (fixture, name) = (self.fixture, self.name);
         if self.standalone.is_some() {
-            let now = jiff::Timestamp::now().strftime("%FT%TZ");
+            let now = fixture.now();
             fixture
                 .cli(&format!("node confirm-clock --data {} {now}", self.first_node().display()));
         }

@@ -1,5 +1,6 @@
 //! Coverage of the formats by the fixtures. `spec/types.json` lists the variants that exist, so a
-//! new operation, table or nested variant fails this test until a fixture has it.
+//! new operation, table or nested variant fails this test until it is listed as unreleased, or the
+//! fixtures of a release have it.
 
 use kanjo_compatibility::{Fixture, entries, fixtures_dir, releases};
 use kanjo_types::stored::{Block, decode_signed};
@@ -9,6 +10,8 @@ use std::fs;
 
 /// The enums, or their variants, that the fixtures need not contain.
 const EXEMPT: &str = include_str!("exempt.txt");
+/// The variants of the protocol version that is not released yet, and so has no fixtures.
+pub const UNRELEASED: &str = include_str!("unreleased.txt");
 
 /// Parts of a stored block that are not variants of a type.
 const SPLIT: &str = "Block.sub_blocks";
@@ -98,6 +101,11 @@ fn walk_content(types: &Value, of: &Value, value: Option<&Value>, found: &mut BT
     }
 }
 
+/// Returns the names in a list with comments.
+pub fn names_in(list: &str) -> impl Iterator<Item = &str> {
+    list.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace)
+}
+
 #[test]
 fn the_fixtures_have_every_operation_table_and_kind_of_proof() {
     let (mut all, mut seen) = (Variants::new(), Variants::new());
@@ -118,13 +126,12 @@ fn the_fixtures_have_every_operation_table_and_kind_of_proof() {
         }
     }
 
-    let lines = EXEMPT.lines().filter(|line| !line.starts_with('#'));
-    let exempt: BTreeSet<&str> = lines.flat_map(str::split_whitespace).collect();
+    let exempt: BTreeSet<&str> = names_in(EXEMPT).chain(names_in(UNRELEASED)).collect();
     let (excused, missing): (Vec<_>, Vec<_>) = all.found.difference(&seen.found).partition(|it| {
         exempt.contains(it.as_str()) || exempt.contains(it.split_once('.').unwrap().0)
     });
     println!("{} variants, of which these are exempt: {excused:?}", all.found.len());
-    assert!(missing.is_empty(), "no fixture has {missing:?}; see testing/fixtures/README.md");
+    assert!(missing.is_empty(), "no release has {missing:?}; list what is new in unreleased.txt");
     let needless: Vec<_> = exempt.iter().filter(|it| seen.found.contains(**it)).collect();
-    assert!(needless.is_empty(), "remove {needless:?} from exempt.txt");
+    assert!(needless.is_empty(), "remove {needless:?} from exempt.txt or unreleased.txt");
 }

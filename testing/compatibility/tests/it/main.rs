@@ -4,3 +4,5 @@
 mod coverage;
 mod generator;
 mod releases;
+mod services;
+mod storage;

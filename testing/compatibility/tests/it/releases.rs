@@ -1,7 +1,7 @@
 //! Every test runs for each directory in `testing/fixtures`. A failure means that users of that
-//! release could not upgrade: fix the code, and never the fixture of a tagged release.
+//! release could not upgrade: fix the code, and never the fixture.
 
-use kanjo_compatibility::{Fixture, assert_contains, entries, name_of, releases};
+use kanjo_compatibility::{Fixture, entries, fixtures_dir, name_of, releases};
 use sha2::{Digest as _, Sha256};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -9,41 +9,77 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
-/// The digest of each release's files. That of a tagged release never changes. Before the first
-/// tag, whoever regenerates fixtures because the old ones fail must raise `GENESIS_VERSION` too.
-const PINS: &[(&str, &str)] =
-    &[("0.1.0", "0b5e2a1f064314394feacc379b8b90eaa7115efb815456446b50bf82c8f2ca28")];
+/// The digest of each directory and archive. A pin is added with a release, and never changes.
+/// Release 0.1.0 is commit cc6cec4f, with genesis version 8 and protocol version 1.
+const PINS: &[(&str, &str)] = &[
+    ("0.1.0", "0b5e2a1f064314394feacc379b8b90eaa7115efb815456446b50bf82c8f2ca28"),
+    ("0.1.0-services.tar.xz", "4177cab301156b4b48412e71f7e0d7bec4fb1d12adc77a3d7c5e4af9ba08228f"),
+    ("0.1.0-storage.tar.xz", "eaeb6fdc143ec911a47a70932b54a15ec8788f904f830968aec10f979c3b1b82"),
+    ("earlier-build.tar.xz", "d0c59f0ac94cf1020199101461a178ffb5a1c2e62f1d75a94f5c2fcb09a1d50d"),
+    ("earlier-proofs.tar.xz", "d75596422c2f8c9d921d177972a5b5f4cb3c45e20e918a94d56522892ce713ff"),
+];
 
-fn hash_tree(dir: &Path) -> String {
+fn hash_tree(path: &Path) -> String {
+    if !path.is_dir() {
+        return hex::encode(Sha256::digest(fs::read(path).unwrap()));
+    }
     let mut listing = String::new();
-    for path in entries(dir) {
-        let hash = match path.is_dir() {
-            true => hash_tree(&path),
-            false => hex::encode(Sha256::digest(fs::read(&path).unwrap())),
-        };
-        listing += &format!("{hash} {}\n", name_of(&path));
+    for entry in entries(path) {
+        listing += &format!("{} {}\n", hash_tree(&entry), name_of(&entry));
     }
     hex::encode(Sha256::digest(listing))
 }
 
 #[test]
 fn the_fixtures_are_unchanged() {
-    let releases = releases();
-    let found: Vec<_> = releases.iter().map(|dir| (name_of(dir), hash_tree(dir))).collect();
+    let paths = entries(&fixtures_dir());
+    let data = paths.iter().filter(|path| name_of(path) != "README.md");
+    let found: Vec<_> = data.map(|path| (name_of(path), hash_tree(path))).collect();
     let mut pins: Vec<_> = PINS.iter().map(|(name, hash)| (*name, (*hash).to_owned())).collect();
     pins.sort();
     assert_eq!(found, pins, "see testing/fixtures/README.md");
 }
 
-/// The commands verify every node and backup, check every proof, and read the keys and the draft.
+/// The commands verify every node, backup and audit log, check every proof, and read the keys, the
+/// settings and the draft.
 #[test]
 fn offline_commands_print_what_the_release_printed() {
-    for fixture in Fixture::all() {
-        for record in fixture.records("recorded/commands.jsonl") {
-            let words = record["command"].as_str().unwrap();
-            let place = format!("{}: kanjo {words}: output", fixture.release);
-            assert_contains(&fixture.cli(words), &record["output"], &place);
+    let supplements = ["services", "storage"].into_iter().flat_map(Fixture::all_of);
+    for fixture in Fixture::all().chain(supplements) {
+        fixture.assert_recorded_commands("commands");
+    }
+}
+
+#[test]
+fn a_proof_of_an_earlier_build_has_an_unsupported_format() {
+    let fixture = Fixture::of_earlier_build();
+    let refusal = |words: String| fixture.try_cli(&format!("proof check {words}")).unwrap_err();
+    for ledger in entries(&fixture.path("proofs")) {
+        let genesis = ledger.join("genesis.json");
+        for proof in entries(&ledger).into_iter().filter(|file| *file != genesis) {
+            let error = refusal(format!("{} --genesis {}", proof.display(), genesis.display()));
+            for part in ["unsupported_format", "created by an earlier build"] {
+                assert!(error.contains(part), "{error}");
+            }
         }
+    }
+
+    // Without its own genesis, only the records of a proof show that it has another format.
+    for name in ["genesis.json", "wallet.proof"] {
+        fs::copy(releases()[0].join("proofs/financial").join(name), fixture.path(name)).unwrap();
+    }
+    let wallet = fs::read_to_string(fixture.path("wallet.proof")).unwrap();
+    fs::write(fixture.path("damaged.proof"), wallet.replace("balance_minor", "balance")).unwrap();
+    for (files, code) in [
+        ("proofs/financial/wallet.proof", "unsupported_format"),
+        ("proofs/cluster/transaction.proof", "unsupported_format"),
+        ("wallet.proof --with proofs/financial/state.proof", "unsupported_format"),
+        // It has no record, so it is refused like the proof of any other ledger.
+        ("proofs/financial/block.proof", "invalid_proof"),
+        ("damaged.proof", "bad_proof"),
+    ] {
+        let error = refusal(format!("{files} --genesis genesis.json"));
+        assert!(error.contains(code), "{error}");
     }
 }
 

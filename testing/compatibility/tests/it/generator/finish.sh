@@ -1,62 +1,13 @@
 #!/bin/bash
-# finish.sh KANJO DESTINATION: adds the users, credentials, backups and cluster to the ledgers that
-# history.txt has left in the current directory, records what this build says about them, and packs
-# everything. The clock is set back, because a node does not continue a ledger from the future.
-set -euo pipefail
-PATH=$(dirname "$1"):$PATH
-destination=$2
-declare -A pid
-trap 'kill -KILL "${pid[@]}" 2>/dev/null || true' EXIT
+# finish.sh BINARIES DESTINATION: adds the users, credentials, backups and cluster to the ledgers
+# that history.txt has left in the current directory, records what this build says about them, and
+# packs everything.
+# shellcheck source-path=SCRIPTDIR
+source "$(dirname "$0")/common.sh"
 
-LD_PRELOAD=$(faketime -m -f +0 printenv LD_PRELOAD)
-offset_s=$(($(date +%s) - $(date --date 2025-01-04T12:00Z +%s)))
-export LD_PRELOAD FAKETIME=-$offset_s FAKETIME_DONT_FAKE_MONOTONIC=1
-
-k() { kanjo --home home --passphrase-file passphrase "$@"; }
-get() { curl --silent --show-error --fail-with-body --oauth2-bearer "$(cat "$KANJO_API_KEY_FILE")" "$KANJO_NODE$1"; }
-now() { date --utc +%FT%TZ; }
-
-retry() {
-    for _ in $(seq 240); do "$@" && return; sleep 0.5; done
-    echo "gave up on: $*" >&2
-    return 1
-}
-
-# start NODE [OPTION…]
-start() {
-    kanjo node --data "ledgers/$1" "${@:2}" >>"logs/${1//\//-}" 2>&1 &
-    pid[$1]=$!
-}
-
-stop() {
-    for node; do kill "${pid[$node]}"; done
-    for node; do wait "${pid[$node]}"; unset "pid[$node]"; done
-}
-
-# Records the output of a command that needs no node, without what depends on the time of the run.
-record() {
-    k --json "$@" | jq --compact-output --arg command "$*" \
-        '{command: $command, output: del(.seconds, .age_ms)}' >>recorded/commands.jsonl
-}
-
-# record_answers LEDGER: records the answers to its queries.
-record_answers() {
-    while read -r path; do
-        get "$path" | jq --compact-output --arg path "$path" '{path: $path, answer: .}'
-    done <"queries/$1" >"recorded/$1.answers.jsonl"
-}
-
-# use URL: directs the commands to a node, and waits until it takes transactions.
-use() {
-    export KANJO_NODE=$1
-    retry curl --silent --fail --output /dev/null "$1/health/ready"
-}
-
-pay() { retry k pay operator alice 1 --token VSM; }
 has_status() { k --json cluster status | jq --exit-status ".nodes[] | select(.name == \"$1\").status == \"$2\""; }
 
-mkdir -p keys logs recorded backups proofs/cluster
-(umask 077 && echo "a public passphrase" >passphrase)
+mkdir -p backups proofs/cluster
 k backup keygen keys
 k key new operator --no-passphrase
 k key new governor --no-passphrase
@@ -150,18 +101,13 @@ record_answers cluster
 stop cluster/{e,d,a}
 cp ledgers/cluster/a/genesis.json proofs/cluster
 
-# Without this file, the machine that made the fixtures treats them as any other machine does.
-rm ledgers/*/*/clock
+forget_clocks
 rm -r ledgers/cluster/auth
 unset KANJO_NODE KANJO_API_KEY_FILE
 k backup --data ledgers/financial/node --to backups/financial --key keys/backup.key
 k backup --data ledgers/cluster/a --to backups/cluster --key keys/backup.key
 for backup in backups/*; do record verify --backup "$backup" --key keys/restore.key; done
-for node in ledgers/*/*/; do record verify --data "$node"; done
-for ledger in ledgers/*; do
-    nodes=("$ledger"/*/)
-    k --json verify --data "${nodes[0]}" | jq --compact-output . >"recorded/${ledger#*/}.verify.json"
-done
+record_audits
 
 # A node serves neither the kind `range` nor filters, but checkers accept them.
 derive() { jq "$2" "proofs/financial/$1.proof" >"proofs/financial/$3.proof"; }
@@ -174,7 +120,6 @@ record tx review financial.draft
 record api-key audit --data ledgers/financial/node
 record cluster disaster show plan.json --genesis proofs/cluster/genesis.json
 
-tar --create --xz --sparse --sort=name --owner=0 --group=0 --numeric-owner --file data.tar.xz \
-    backups home keys ledgers recorded passphrase plan.json financial.draft
+pack data.tar.xz backups plan.json financial.draft
 mkdir -p "$destination"
 cp -r data.tar.xz proofs "$destination"
