@@ -3,7 +3,7 @@
 import json
 import runpy
 from collections.abc import Iterator
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -182,6 +182,12 @@ def test_what_is_not_a_proof_is_a_proof_error(text: str | bytes) -> None:
     genesis, _ = next(values_of("Genesis"))
     with pytest.raises(ProofError, match=r"^decode"):
         verify_proof(text, genesis)
+
+
+def test_a_proof_of_another_genesis_version_is_not_called_malformed() -> None:
+    genesis, _ = next(values_of("Genesis"))
+    with pytest.raises(ProofError, match=r"^genesis"):
+        verify_proof('{"kanjo_proof": 2}', replace(genesis, version=1))
 
 
 @pytest.mark.parametrize("vector", vectors("passkeys"), ids=lambda vector: vector["name"])

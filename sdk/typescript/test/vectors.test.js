@@ -142,3 +142,8 @@ test("every assertion gets its verdict", () => {
     else assert.throws(verify, { name: "ProofError", code: verdict }, name);
   }
 });
+
+test("a proof of another genesis version is not called malformed", () => {
+  const genesis = { ...geneses[vectors[0].genesis], version: 1 };
+  assert.throws(() => verifyProof({ kanjo_proof: 2 }, genesis), { code: "genesis" });
+});

@@ -81,9 +81,10 @@ export function parsePolicy(policy: TrustPolicy): ledger.TrustPolicy {
  */
 export function verifyProof(file: string | object, genesis: string | object, policy: TrustPolicy = {}): Verified {
   const demands = parsePolicy(policy);
+  // The genesis comes first: the proof of a ledger with other formats may not parse.
+  const client = new LightClient(parseFile("genesis", ledger.Genesis, genesis));
   const parsed = parseFile("decode", ledger.ProofFile, file);
   ensure(parsed.kanjo_proof === 2, "decode", "the version of the file is not 2");
-  const client = new LightClient(parseFile("genesis", ledger.Genesis, genesis));
   ensure(parsed.chain === client.chain, "wrong_chain", "it belongs to another ledger");
 
   const headers = new Map<ledger.Header, VerifiedHeader>();

@@ -57,10 +57,11 @@ def verify_proof(
     """
     # The round trip validates the policy, and puts its ids and hashes into lower case.
     policy = codec.from_json(t.TrustPolicy, codec.to_json(policy or t.TrustPolicy()))
+    # The genesis comes first: the proof of a ledger with other formats may not parse.
+    client = LightClient(genesis)
     file = file if isinstance(file, t.ProofFile) else parse_proof(file)
     require(file.kanjo_proof == _FILE_VERSION, "decode", "the file's version is not supported")
     require(file.chain == chain_id(genesis), "wrong_chain", "the proof is from another ledger")
-    client = LightClient(genesis)
     for membership in file.memberships:
         client.advance(membership)
     at, fact = check(file.proof, client)
