@@ -29,7 +29,7 @@ pub const COVERAGE: &[(&str, &[&str])] = &[
     ("crates/sql/", &["sql_server", "sql -cluster_ -docs::", "sql docs::pages::guides_sql"]),
     ("crates/storage/", &["node -cluster", "compatibility", "cli crash:: recovery"]),
     ("deploy/", &["cli deploy::"]),
-    ("examples/", &["apps java:: python:: typescript::"]),
+    ("examples/", &["apps java:: python:: typescript::", "sql docs::released::programs"]),
     ("sdk/java/", &["apps java::"]),
     ("sdk/python/", &["apps python::"]),
     ("sdk/typescript/", &["apps typescript::"]),
@@ -56,15 +56,16 @@ pub fn rules(workspace: &Workspace, files: &[String]) -> BTreeSet<String> {
             let test = page.trim_start_matches("docs/").replace(['/', '-'], "_").to_lowercase();
             rules.insert("repository".to_owned());
             if file.starts_with("docs/") {
-                rules.insert(format!("sql stability:: docs::pages::{test} docs::released::{test}"));
+                rules.insert(format!("sql docs::pages::{test} docs::released::{test}"));
+                rules.insert("sql stability:: docs::released::programs".to_owned());
             }
             continue;
         }
         let owners = workspace.packages.iter();
         let owners = owners.filter(|it| Path::new(file).starts_with(workspace.dir_of(it)));
         rules.extend(owners.flat_map(|it| it.test_programs()).map(|it| it.name.clone()));
-        // An edit of a test changes the result of no other program.
-        if !file.contains("/tests/") {
+        // An edit of a test changes the result of no other program, unless they share a rig.
+        if !file.contains("/tests/") || file.contains("/rig/") {
             let covering = COVERAGE.iter().filter(|(prefix, _)| file.starts_with(prefix));
             rules.extend(covering.flat_map(|it| it.1).map(|rule| (*rule).to_owned()));
         }

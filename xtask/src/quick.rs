@@ -28,7 +28,9 @@ const RULES: &[&str] = &[
     "proof",
     "store -state:: -truncation_crash::",
     "consensus -cluster::",
+    "types validate:: json:: passkey::",
     "client",
+    "programs",
     "kanjo_replica",
 ];
 

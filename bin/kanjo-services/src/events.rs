@@ -118,7 +118,7 @@ struct DestinationArgs {
 }
 
 /// The options of a destination that the webhooks of a Wallets Manager have too.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Args)]
 pub(crate) struct DeliveryArgs {
     /// Unacknowledged messages [default: 64 for a webhook, 1 for a broker]. More are faster, but at
     /// a broker they can overtake one that is rejected.

@@ -132,7 +132,7 @@ pub const CURL: Tool = Tool {
     programs: &["bin/curl"],
     tests: &[
         PAGES,
-        "apps openapi:: wallets::",
+        "apps openapi:: wallets::the_",
         "cli recovery:: recovery_runbooks:: security:: upgrade:: web::",
         "node passkeys::",
     ],
@@ -145,7 +145,11 @@ const FAKETIME: Tool = Tool {
     probe: "faketime --version",
     source: Conda(&["libfaketime=0.9.8"]),
     programs: &["bin/faketime"],
-    tests: &["apps retirement::", "cli clock::"],
+    tests: &[
+        "apps retirement::",
+        "cli clock::",
+        "compatibility services::manager::the_manager_keeps_its_daily services::sql::a_sql_role_keeps_its_daily services::tls::",
+    ],
     ..DEFAULTS
 };
 
@@ -196,7 +200,7 @@ const JQ: Tool = Tool {
     probe: "jq --version",
     source: Conda(&["jq=1.8.1"]),
     programs: &["bin/jq"],
-    tests: &[PAGES, "apps openapi:: wallets::"],
+    tests: &[PAGES, "apps openapi:: wallets::the_"],
     ..DEFAULTS
 };
 
@@ -222,7 +226,11 @@ const MOSQUITTO: Tool = Tool {
         "bin/mosquitto_rr",
         "bin/mosquitto_sub",
     ],
-    tests: &["sql docs::pages::operating_message_queue", "cli message_queue::", "events mqtt::"],
+    tests: &[
+        "sql docs::pages::operating_message_queue docs::released::operating_message_queue",
+        "cli message_queue::",
+        "events mqtt::",
+    ],
     ..DEFAULTS
 };
 
@@ -236,6 +244,7 @@ pub const NODE: Tool = Tool {
     tests: &[
         PAGES,
         "apps contracts:: retirement:: typescript:: zones::",
+        "compatibility services::bridge::",
         "kanjo_lab bridge::",
         "sql clients::",
     ],
@@ -294,7 +303,7 @@ pub const PYTHON: Tool = Tool {
     programs: &["bin/python3"],
     tests: &[
         PAGES,
-        "apps openapi:: python:: retirement:: wallets:: zones::",
+        "apps openapi:: python:: retirement:: wallets::the_ zones::",
         "bank_files",
         "cli bank:: bank_interbank:: monitoring::",
         "sql clients::",
@@ -321,7 +330,11 @@ const SOFTHSM: Tool = Tool {
     programs: &["usr/bin/softhsm2-util"],
     prologue: r#"set -- --module "$prefix/usr/lib/softhsm/libsofthsm2.so" "$@""#,
     variable: Some(("KANJO_SOFTHSM_MODULE", "usr/lib/softhsm/libsofthsm2.so")),
-    tests: &["sql docs::pages::operating_wallets_manager", "apps wallets::", "sql sql_access::"],
+    tests: &[
+        "sql docs::pages::operating_wallets_manager docs::released::operating_wallets_manager",
+        "apps wallets::processes::a_key_in_a_token wallets::rotation::",
+        "sql sql_access::",
+    ],
     ..DEFAULTS
 };
 

@@ -48,6 +48,8 @@ fn all_parts_have_the_version_of_the_workspace() {
     assert!(missing.is_empty(), "these files lack these texts: {missing:#?}");
 
     let changelog = read("CHANGELOG.md");
-    let newest = changelog.lines().find_map(|line| line.strip_prefix("## ")?.split(' ').next());
+    let mut releases =
+        changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split(' ').next());
+    let newest = releases.find(|name| *name != "Unreleased");
     assert_eq!(newest, Some(version), "the first release in CHANGELOG.md");
 }
