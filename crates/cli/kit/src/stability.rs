@@ -20,7 +20,7 @@ const PAGE: &str = include_str!("../../../../docs/reference/stability.md");
 pub struct Feature {
     /// The feature's name in Markdown, with links to its pages.
     pub name: &'static str,
-    /// Whether it may change or be removed in any release.
+    /// Whether it has had less review or testing than a stable feature.
     pub is_experimental: bool,
     entries: &'static str,
 }
@@ -72,7 +72,7 @@ pub fn mark(program: Command) -> Command {
             });
         }
     }
-    let footer = "Commands marked [experimental] may change or be removed in any release.\n\
+    let footer = "Commands marked [experimental] have had less review or testing.\n\
         All others are stable: see docs/reference/stability.md.";
     with_footer(program, footer).mut_subcommands(|it| mark_command(it, "", None, &entries))
 }
@@ -92,7 +92,7 @@ fn mark_command(
         command = command.about(summary);
     }
     command = if is_experimental {
-        with_footer(command, "Status: experimental. It may change or be removed in any release.")
+        with_footer(command, "Status: experimental. It has had less review or testing.")
     } else {
         with_footer(command, "Status: stable.").mut_args(|option| mark_option(option, entries))
     };
