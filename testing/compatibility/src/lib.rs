@@ -133,10 +133,9 @@ impl Fixture {
     pub fn return_to_its_day(&mut self) {
         let written = self.records("recorded/time")[0].as_i64().expect("a time in seconds");
         let offset_s = Timestamp::now().as_second() - (written + 60);
-        let mut faketime = Command::new("faketime");
-        let found = faketime.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
-        let library = found.expect("faketime is installed; 'cargo xtask tools' does that").stdout;
-        self.set_env("LD_PRELOAD", String::from_utf8_lossy(&library).trim());
+        let library =
+            kanjo_testing::faketime::library().expect("`cargo xtask tools` installs faketime");
+        self.set_env("LD_PRELOAD", &library);
         self.set_env("FAKETIME", &format!("-{offset_s}"));
         self.set_env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         self.clock_offset = SignedDuration::from_secs(offset_s);
@@ -269,7 +268,9 @@ impl Fixture {
                 self.command(&recover(node)).output().expect("it runs");
             }
         }
-        let running = RunningLedger { fixture: self, name: ledger, standalone, members, lock };
+        let doubts_clock = standalone.is_some();
+        let running =
+            RunningLedger { fixture: self, name: ledger, standalone, doubts_clock, members, lock };
         for node in nodes.iter().filter(|_| running.standalone.is_none()) {
             let client = admin_client(node);
             wait("every member is ready", || client.get("/health/ready").is_ok());
@@ -320,6 +321,7 @@ pub struct RunningLedger<'a> {
     fixture: &'a Fixture,
     name: &'a str,
     standalone: Option<RunningProcess>,
+    doubts_clock: bool,
     members: Vec<TestMember>,
     lock: Option<File>,
 }
@@ -356,15 +358,19 @@ impl RunningLedger<'_> {
         blocks
     }
 
+    /// Lets a standalone node make blocks again after its long downtime.
+    pub fn confirm_clock(&mut self) {
+        if std::mem::take(&mut self.doubts_clock) {
+            let (data, now) = (self.first_node(), self.fixture.now());
+            self.fixture.cli(&format!("node confirm-clock --data {} {now}", data.display()));
+        }
+    }
+
     /// Moves the ledger to the present and makes a payment. Asserts that its proof is valid and
     /// extends the release's last header, and that every stopped node passes the audit.
-    pub fn assert_continues(self) {
+    pub fn assert_continues(mut self) {
         let (fixture, name) = (self.fixture, self.name);
-        if self.standalone.is_some() {
-            let now = fixture.now();
-            fixture
-                .cli(&format!("node confirm-clock --data {} {now}", self.first_node().display()));
-        }
+        self.confirm_clock();
         let held = || balance(&self.cli("wallet show alice")).parse::<u128>().expect("an amount");
         let before = held();
         let paid = self.cli("pay operator alice 1 --token VSM");

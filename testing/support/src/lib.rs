@@ -1,11 +1,12 @@
 //! Test support shared by several crates: the workspace's binaries, free ports, copies of
-//! directories, a PostgreSQL server and a TPM simulator.
+//! directories, libfaketime, a PostgreSQL server and a TPM simulator.
 //!
 //! # Invariants
 //! - Everything listens on loopback and ends with the test.
 #![forbid(unsafe_code)]
 
 pub mod binaries;
+pub mod faketime;
 mod files;
 pub mod netns;
 pub mod postgres;

@@ -4,7 +4,6 @@ use kanjo_cli_devnet::launch::{Cluster, Component};
 use kanjo_harness::{Harness, RunningProcess, binaries, wait};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// The clock of one process, which the test sets through a file.
 struct FakeClock(PathBuf);
@@ -24,11 +23,10 @@ impl FakeClock {
     }
 
     fn environment(&self, fakes_monotonic: bool) -> Vec<(String, String)> {
-        let found =
-            Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
-        let library = found.expect("faketime is installed; 'cargo xtask tools' does that").stdout;
+        let library =
+            kanjo_testing::faketime::library().expect("`cargo xtask tools` installs faketime");
         [
-            ("LD_PRELOAD", String::from_utf8(library).unwrap().trim()),
+            ("LD_PRELOAD", library.as_str()),
             ("FAKETIME_TIMESTAMP_FILE", self.0.to_str().unwrap()),
             ("FAKETIME_NO_CACHE", "1"),
             ("FAKETIME_DONT_FAKE_MONOTONIC", if fakes_monotonic { "0" } else { "1" }),

@@ -44,11 +44,11 @@ fn ledger_with_an_old_hold() -> (DevLedger, String) {
     let (offset, new_offset) = (dir.path().join("offset"), dir.path().join("offset.new"));
     std::fs::write(&offset, "-5d").unwrap();
     let library =
-        output(Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
+        kanjo_testing::faketime::library().expect("`cargo xtask tools` installs faketime");
     let kanjo = |args: &str| {
         let mut command = Command::new(program());
         command.arg("--json").args(args.split(' ')).current_dir(dir.path());
-        command.env("LD_PRELOAD", library.trim()).env("FAKETIME_TIMESTAMP_FILE", &offset);
+        command.env("LD_PRELOAD", &library).env("FAKETIME_TIMESTAMP_FILE", &offset);
         command.env("FAKETIME_NO_CACHE", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         command
     };

@@ -45,17 +45,16 @@ impl Calendar {
             let mut calendar = Self { file, offset_s: 0, today };
             return calendar.advance().map(|()| calendar);
         }
-        let wrapper =
-            Command::new("faketime").args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]).output();
-        let wrapper = wrapper.ok().filter(|it| it.status.success()).ok_or_else(|| {
-            failure("the calendar needs libfaketime").hint("install the package faketime")
+        let library = kanjo_testing::faketime::library().map_err(|error| {
+            failure(format!("the calendar needs libfaketime: {error}"))
+                .hint("install the package faketime")
         })?;
         std::fs::File::create_new(&file)
             .and_then(|_| std::fs::write(&file, "+0"))
             .map_err(|error| CliError::file(&file, error))?;
         let error = Command::new(std::env::current_exe().map_err(failure)?)
             .args(std::env::args_os().skip(1))
-            .env("LD_PRELOAD", String::from_utf8_lossy(&wrapper.stdout).trim())
+            .env("LD_PRELOAD", library)
             .env(OFFSET_VARIABLE, &file)
             .env("FAKETIME_CACHE_DURATION", "1")
             .env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
