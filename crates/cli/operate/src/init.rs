@@ -3,6 +3,7 @@
 use clap::Args;
 use kanjo_cli_commands::accounts::key::new_key;
 use kanjo_cli_commands::accounts::quota::{QuotaArg, parse_quota};
+use kanjo_cli_commands::inspect::status::protocol_text;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::{Home, OPERATOR};
@@ -332,6 +333,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     ctx.output(&json, || {
         say!("Created ledger {} in {dir}.", bold(&args.name));
         say!("  chain     {chain}");
+        say!("  protocol  {}", protocol_text(kanjo_types::protocol::NEWEST));
         say!("  operator  {first}, holding {} VSM", group_digits(&args.vsm_supply));
         say!("  genesis   {dir}/genesis.json (public: proofs are checked against it)");
         say!("  vote key  {dir}/vote.key (secret: the node signs blocks with it)");

@@ -14,10 +14,11 @@
 //! - The block that activates a version still follows the previous one. An older build can
 //!   therefore execute that block, and stops before the next.
 
-/// The version of release 0.1.0. Its formats and rules never change.
+/// The version of release 0.1.0.
 pub const FIRST: u8 = 1;
-/// The newest version of this build, at which a new ledger starts. No release has it yet, so its
-/// formats and rules may change in place.
+/// The newest version that a release has. The formats and rules of later ones may change in place.
+pub const RELEASED: u8 = 1;
+/// The newest version of this build, at which a new ledger starts.
 pub const NEWEST: u8 = 2;
 /// A version for testing upgrades, which no release will have. A debug build supports it if the
 /// environment variable [`TEST_VARIABLE`] is set; a release build never does.

@@ -2,6 +2,8 @@
 //! release could not upgrade: fix the code, and never the fixture.
 
 use kanjo_compatibility::{Fixture, entries, fixtures_dir, name_of, releases};
+use kanjo_harness::wait;
+use kanjo_types::protocol;
 use sha2::{Digest as _, Sha256};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -173,6 +175,26 @@ fn a_standalone_ledger_answers_and_continues() {
             assert_answers_and_continues(&fixture, &ledger);
         }
     }
+}
+
+#[test]
+fn a_ledger_of_the_first_release_is_told_how_to_activate_the_newest_protocol_and_continues() {
+    let fixture = Fixture::all().find(|it| it.release == "0.1.0").unwrap();
+    let mut running = fixture.start("financial");
+    running.confirm_clock();
+    let mut advice = String::new();
+    wait("the node has announced its version", || {
+        let status = running.cli("status");
+        assert_eq!(status["protocol"], protocol::FIRST);
+        advice = status["protocol_advice"].as_str().unwrap().to_owned();
+        advice.starts_with("all members support")
+    });
+    assert_eq!(advice.contains("unreleased"), protocol::NEWEST > protocol::RELEASED, "{advice}");
+    running.cli(advice.lines().last().unwrap().strip_prefix("kanjo ").unwrap());
+    let status = running.cli("status");
+    assert_eq!(status["protocol"], protocol::NEWEST);
+    assert!(status["protocol_advice"].is_null(), "{status}");
+    running.assert_continues();
 }
 
 #[test]

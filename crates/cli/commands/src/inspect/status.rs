@@ -67,22 +67,32 @@ pub fn status(ctx: &Context) -> CliResult {
     })
 }
 
-/// Returns the next step towards the newest protocol version, unless that is active.
+/// Describes a protocol version, and what it means for a ledger's data if no release has it yet.
+#[must_use]
+pub fn protocol_text(version: u8) -> String {
+    match version > protocol::RELEASED {
+        true => format!("version {version} (unreleased: a later build may not open such a ledger)"),
+        false => format!("version {version}"),
+    }
+}
+
+/// Returns the steps to the newest protocol version, one on each line, unless that is active.
 #[must_use]
 pub fn protocol_advice(cluster: &ClusterStatus) -> Option<String> {
-    if let Some(next) = cluster.next_protocol() {
-        return Some(format!(
-            "all members support version {next}; activate it: kanjo cluster activate {next}"
-        ));
+    let next = cluster.next_protocol().unwrap_or(protocol::newest());
+    if next <= cluster.protocol {
+        return None;
     }
-    let newest = protocol::newest();
-    (cluster.protocol < newest).then(|| {
-        let names = Vec::from_iter(cluster.lacking_protocol(newest).map(|it| it.name.as_str()));
-        format!(
-            "version {newest} is available: upgrade {}, and then run: kanjo cluster activate {newest}",
-            names.join(", ")
-        )
-    })
+    let lacking = Vec::from_iter(cluster.lacking_protocol(next).map(|it| it.name.as_str()));
+    let (state, first) = match lacking.is_empty() {
+        true => ("all members support", String::new()),
+        false => ("this program supports", format!("{} and ", lacking.join(", "))),
+    };
+    Some(format!(
+        "{state} {}\nto activate it for good, upgrade {first}the services, take a backup, and run:\n\
+        kanjo cluster activate {next}",
+        protocol_text(next)
+    ))
 }
 
 fn print_status(client: &Client, report: &Report<'_>) {
@@ -92,10 +102,10 @@ fn print_status(client: &Client, report: &Report<'_>) {
     say!("  state         {state}, kanjo {}", status.version);
     print_health(status.not_ready.as_ref(), &status.clock, 14);
     if let Some(version) = report.protocol {
-        say!("  protocol      version {version}");
+        say!("  protocol      {}", protocol_text(version));
     }
-    if let Some(advice) = &report.protocol_advice {
-        say!("                {advice}");
+    for line in report.protocol_advice.iter().flat_map(|advice| advice.lines()) {
+        say!("                {line}");
     }
     say!("  chain         {}", status.chain);
     say!("  height        {}, {}", grouped(status.height), utc(status.time_ms));

@@ -162,7 +162,10 @@ pub fn activate(ctx: &Context, args: &ActivateArgs) -> CliResult {
         membership.members.iter().filter(lacks).map(|it| &*it.certificate.name).collect();
     if !names.is_empty() {
         let what = format!("protocol version {version} is not supported by {}", names.join(", "));
-        return Err(refuse(what).hint("upgrade or remove them first: kanjo upgrade --help"));
+        return Err(refuse(what).hint(
+            "restart a standalone node with the new programs; in a cluster, upgrade or remove \
+            those members: kanjo upgrade --help",
+        ));
     }
     // Without the version, this program could not even read the outcome.
     protocol::check(version).map_err(|_| {

@@ -12,6 +12,7 @@ use crate::init::{
 use crate::measurement::{measure, own_measurement};
 use crate::member::validate_name;
 use clap::Args;
+use kanjo_cli_commands::inspect::status::protocol_text;
 use kanjo_cli_kit::context::{Context, shell_quote};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::OPERATOR;
@@ -313,6 +314,7 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
         say!("Created cluster {} in {}.", bold(&genesis.name), dir.display());
         say!("  chain  {chain}");
         say!("  rules  {}", rules_text(membership.rules));
+        say!("         protocol {}", protocol_text(membership.protocol));
         if let Some(copies) = plan.copies {
             say!("  shards {copies} copies of each old block; this cannot be changed");
         }

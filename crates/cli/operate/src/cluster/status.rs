@@ -5,7 +5,7 @@ use kanjo_api::cluster::{
     AttestationView, ClusterStatus, HistoryStatus, NodeRole, NodeView, RaftRole, RoleView,
     ShardsView,
 };
-use kanjo_cli_commands::inspect::status::{print_health, protocol_advice};
+use kanjo_cli_commands::inspect::status::{print_health, protocol_advice, protocol_text};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
@@ -370,9 +370,9 @@ fn print_roles(status: &ClusterStatus, why: bool) {
 
 fn print_binaries(status: &ClusterStatus) {
     say!();
-    say!("  protocol   version {}", status.protocol);
-    if let Some(advice) = protocol_advice(status) {
-        say!("             {advice}");
+    say!("  protocol   {}", protocol_text(status.protocol));
+    for line in protocol_advice(status).iter().flat_map(|advice| advice.lines()) {
+        say!("             {line}");
     }
     if let Some(lock) = &status.upgrade {
         say!("  upgrade    to {}, locked by {:?}", lock.binary_hash, lock.holder);
