@@ -64,6 +64,7 @@ pub fn check(name: Option<&str>, filter: &Filter) -> Result<()> {
 }
 
 /// Builds and runs the tests of `set` that are not in `except`, after installing what they need.
+/// Without exceptions, `set` must consist of whole programs.
 fn run_with_own_tools(
     workspace: &Workspace,
     set: TestSet<'_>,
@@ -83,8 +84,12 @@ fn run_with_own_tools(
     // Nothing is skipped: a test that lacks its tool fails by itself.
     missing.reasons().iter().for_each(|reason| eprintln!("\nwarning: {reason}"));
     let mut command = nextest::command(Profile::Dev, "run")?;
-    command.args(compile::test_targets(workspace, &names)).arg("--filterset");
-    command.arg(format!("{} - {}", set.filterset(), except.among(&programs).filterset()));
+    command.args(compile::test_targets(workspace, &names));
+    // nextest takes the union of its filters, so a needless one would cancel the caller's.
+    if !except.is_empty() {
+        let except = except.among(&programs);
+        command.arg(format!("--filterset={} - {}", set.filterset(), except.filterset()));
+    }
     nextest::run(command.args(&filter.text).args(&filter.options), results)
 }
 
@@ -184,8 +189,11 @@ fn rust_tests(
     let reason = "slow tests (cargo xtask e2e), generators, and tests that need outside files";
     results.skip(ignored.len(), reason);
     let mut command = nextest::command(Profile::Optimised, "run")?;
-    command.args(["--workspace", "--filterset"]);
-    command.arg(format!("all() - {} - {}", except.filterset(), unavailable.filterset()));
+    command.arg("--workspace");
+    if !except.is_empty() || !unavailable.is_empty() {
+        let (except, unavailable) = (except.filterset(), unavailable.filterset());
+        command.arg(format!("--filterset=all() - {except} - {unavailable}"));
+    }
     nextest::run(command.args(&filter.text).args(&filter.options), results)
 }
 
