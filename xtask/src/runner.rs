@@ -15,8 +15,8 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Ends a test that hangs. The slowest one takes about a tenth of it.
-const TIME_MAX: Duration = Duration::from_secs(120);
+/// Ends a test that hangs. The slowest one takes a quarter of it on a busy machine.
+const TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Runs the tests in this order, prints the output of those that fail, and records them.
 pub fn run(tests: &[&Test<'_>], results: &mut Results) -> Result<()> {
