@@ -107,6 +107,8 @@ pub fn test(tier: &Tier, filter: &Filter) -> Result<()> {
     if let Some(files) = files.filter(|_| !report.has_failed()) {
         add_changed(&files, filter, &mut report);
     }
+    let has_result = report.has_failed() || report.has_run_tests();
+    ensure!(has_result, "no test of this tier has '{}' in its name; try --full", filter.text());
     report.finish()
 }
 

@@ -146,6 +146,10 @@ impl Report {
         self.phases.iter().any(|phase| !phase.results.failed.is_empty())
     }
 
+    pub fn has_run_tests(&self) -> bool {
+        self.phases.iter().any(|phase| !phase.results.times.is_empty())
+    }
+
     /// Prints the summary, and fails if a phase did.
     pub fn finish(self) -> Result<()> {
         println!("{self}");

@@ -6,7 +6,7 @@
 use crate::process::without_package_variables;
 use crate::report::Results;
 use crate::selection::Test;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::{Read as _, Seek as _};
 use std::os::unix::process::CommandExt as _;
@@ -20,7 +20,6 @@ const TIME_MAX: Duration = Duration::from_secs(300);
 
 /// Runs the tests in this order, prints the output of those that fail, and records them.
 pub fn run(tests: &[&Test<'_>], results: &mut Results) -> Result<()> {
-    ensure!(!tests.is_empty(), "no test of the quick tier has that name; try --full");
     let queue = Mutex::new(tests.iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     // Tests that drive servers spend about a third of their time waiting.
