@@ -4,10 +4,12 @@ use clap::{Args, Subcommand};
 use kanjo_access::audit::reader::{AuditError, AuditReader};
 use kanjo_access::handshake::roles_path;
 use kanjo_access::roles::{RoleEntry, RoleFile, RolesError, Verifier};
-use kanjo_access::tls;
+use kanjo_access::{removal, tls};
+use kanjo_auth::{AuthDir, Credentials, now_ms};
 use kanjo_cli_kit::context::{Context, prompt_secret};
+use kanjo_cli_kit::credentials::Files;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped};
+use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::sql::{KeyArg, access_path};
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
@@ -32,7 +34,7 @@ pub enum AccessCommand {
         #[arg(long, value_name = "DIR")]
         data: PathBuf,
     },
-    /// Remove a login role. Its custodial key can no longer sign.
+    /// Remove a login role, in a cluster on every member. Its custodial key can no longer sign.
     #[command(after_help = "Example:\n  kanjo access remove shop --data ./bank")]
     Remove {
         /// Name of the role.
@@ -189,7 +191,7 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
         None => RoleFile::new().map_err(|error| roles_error(&error))?,
     };
     let is_new = !file.remove(&args.name);
-    file.roles.insert(args.name.clone(), role);
+    file.add(&args.name, role, &Credentials::of_server(&AuthDir::of(&args.data))?, now_ms());
     let is_first = is_new && file.roles.len() == 1;
     file.save(&path).map_err(|error| roles_error(&error))?;
     ctx.output(&json!({ "role": args.name, "new": is_new, "file": path }), || {
@@ -206,7 +208,10 @@ fn add(ctx: &Context, args: &AddArgs) -> CliResult {
 
 fn list(ctx: &Context, data: &Path) -> CliResult {
     let path = roles_path(&access_directory(data)?);
-    let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    let mut file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
+    if let Some(file) = &mut file {
+        file.apply_tombstones(&Credentials::of_server(&AuthDir::of(data))?);
+    }
     let roles = file.map(|file| file.roles).unwrap_or_default();
     let shown: BTreeMap<&String, _> = roles
         .iter()
@@ -216,7 +221,9 @@ fn list(ctx: &Context, data: &Path) -> CliResult {
         .collect();
     ctx.output(&shown, || {
         if roles.is_empty() {
-            say!("No login roles are defined: anyone who can reach the SQL port can connect.");
+            say!(
+                "No login roles are defined. Only a development ledger admits anyone without one."
+            );
             return;
         }
         let columns = ["role", "reads", "signs", "key"].map(|name| (name, Align::Left));
@@ -248,6 +255,14 @@ fn signs(role: &RoleEntry) -> String {
     words.join(", ")
 }
 
+/// Gives the member in `data` a tombstone, which it replicates like a revoked API key.
+fn pass_on_removal(role: &str, data: &Path) -> CliResult {
+    let (mut files, tombstone) =
+        (Files::open(&[data.to_owned()], &[])?, removal::tombstone(role, now_ms())?);
+    files.files.iter_mut().for_each(|(_, file)| file.merge([tombstone.clone()]));
+    files.write()
+}
+
 fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
     let path = roles_path(&access_directory(data)?);
     let file = RoleFile::load(&path).map_err(|error| roles_error(&error))?;
@@ -258,12 +273,22 @@ fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
     let mut file = file.ok_or_else(unknown)?;
     file.remove(name).then_some(()).ok_or_else(unknown)?;
     file.save(&path).map_err(|error| roles_error(&error))?;
+    let is_member = data.join("member.json").exists();
+    let is_passed_on = is_member
+        && pass_on_removal(name, data)
+            .inspect_err(|error| {
+                note(&format!("warning: remove it on the other members too: {}", error.message));
+            })
+            .is_ok();
     let left = file.roles.len();
     ctx.output(&json!({ "role": name, "remaining": left }), || {
         say!("Removed role {}. It can no longer log in or sign.", bold(name));
+        if is_passed_on {
+            say!("While this member runs, the others follow within seconds.");
+            say!("{}", dim("A server of 'kanjo sql serve' does not: remove it there too."));
+        }
         if left == 0 {
-            let path = path.display();
-            say!("{}", dim(&format!("Nobody can log in now. If {path} is deleted, anyone can.")));
+            say!("{}", dim("Nobody can log in now."));
         }
     })
 }

@@ -219,6 +219,12 @@ impl Prepared {
             );
             return Err(CliError::new("access", message));
         }
+        let authenticator = match &config.login {
+            Some(login) => authenticator
+                .with_temporary_password(&login.roles, login.password.expose())
+                .map_err(failed)?,
+            None => authenticator,
+        };
         let mut roles = Roles::default();
         for role in config.roles {
             let key = role.key.as_ref().map(KeySource::open).transpose()?.map(Arc::new);

@@ -8,7 +8,6 @@ use kanjo_auth::AuthDir;
 use kanjo_cli_devnet::launch::{self, Binaries, Component, Member};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::process::Process;
-use kanjo_cli_operate::cluster::enroll::operator_key;
 use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_client::{ApiKey, Client, ClientAuth, Limits};
 use kanjo_types::Genesis;
@@ -121,7 +120,8 @@ impl Cluster {
             nodes.push(Node { member, node, sentinel, disk: None, is_full: false });
         }
         let ca = Some(AuthDir::of(dir).ca()).filter(|ca| ca.exists());
-        let api_key = ca.as_ref().map(|_| ApiKey::read(&operator_key(dir))).transpose();
+        let api_key =
+            ca.as_ref().map(|_| ApiKey::read(&AuthDir::of(dir).operator_key())).transpose();
         let api_key = api_key.map_err(|error| HarnessError::new("the operator's key", error))?;
         Ok(Self {
             nodes,
@@ -359,7 +359,9 @@ impl Cluster {
             .args(["--node", node.member.api()])
             .args(args);
         if let Some(ca) = &self.auth.ca {
-            command.env("KANJO_TLS_CA", ca).env("KANJO_API_KEY_FILE", operator_key(&self.dir));
+            command
+                .env("KANJO_TLS_CA", ca)
+                .env("KANJO_API_KEY_FILE", AuthDir::of(&self.dir).operator_key());
         }
         let output = command.stdin(Stdio::null()).output();
         let output = output.map_err(|error| HarnessError::new(what(), error))?;

@@ -2,6 +2,8 @@
 
 use crate::{RunningProcess, program, sentinel, wait};
 use kanjo_api::cluster::ClusterStatus;
+use kanjo_cli_kit::home::Home;
+use kanjo_client::{ApiKey, ClientAuth};
 use kanjo_types::membership::MemberStatus;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -26,18 +28,38 @@ pub struct Harness {
     pub home: PathBuf,
     /// API URLs, by node index.
     pub apis: Vec<String>,
+    /// The API key of all commands. Without one, they use those in the home directory.
+    pub api_key_file: Option<PathBuf>,
 }
 
 impl Harness {
     /// Uses directories under `temporary`.
     pub fn new(temporary: &Path) -> Self {
-        Self { dir: temporary.join("c"), home: temporary.join("home"), apis: Vec::new() }
+        let (dir, home) = (temporary.join("c"), temporary.join("home"));
+        Self { dir, home, apis: Vec::new(), api_key_file: None }
+    }
+
+    /// Returns the credential that commands use.
+    pub fn auth(&self) -> ClientAuth {
+        let api_key = self.api_key_file.as_deref().map(|it| ApiKey::read(it).expect("a key"));
+        let candidate_keys = Home::new(self.home.clone()).secrets().api_keys().expect("keys");
+        ClientAuth { api_key, candidate_keys, ..ClientAuth::default() }
+    }
+
+    /// Returns the `Authorization` header of the operator of a cluster from `kanjo cluster init`.
+    pub fn authorization(&self) -> String {
+        let key = ApiKey::read(&self.dir.join("auth/operator.key")).expect("a key");
+        format!("Bearer {}", key.expose())
     }
 
     /// Builds a command without `--node`.
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(program());
-        command.args(["--json", "--home"]).arg(&self.home).args(args);
+        command.args(["--json", "--home"]).arg(&self.home);
+        if let Some(file) = &self.api_key_file {
+            command.arg("--api-key-file").arg(file);
+        }
+        command.args(args);
         command
     }
 

@@ -35,11 +35,11 @@ pub struct Load {
 }
 
 impl Load {
-    /// Prepares payments from a development cluster's operator to the wallet `to`, sent through any
+    /// Prepares payments from a cluster's operator to the wallet `to`, sent through any
     /// of the comma-separated `apis`.
     pub fn new(harness: &Harness, apis: &str, to: &Value) -> Self {
         let limits = Limits { submit: Duration::from_secs(120), ..Limits::default() };
-        let client = Client::with_limits(apis, limits).expect("addresses");
+        let client = Client::with_auth(apis, limits, &harness.auth()).expect("addresses");
         let genesis: Genesis = client.genesis().expect("a genesis");
         let file = std::fs::read_to_string(harness.home.join("keys/operator.json")).expect("a key");
         let file: Value = serde_json::from_str(&file).expect("JSON");

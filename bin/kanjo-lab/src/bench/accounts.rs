@@ -132,7 +132,7 @@ pub fn operator_seed() -> Zeroizing<[u8; 32]> {
 /// benchmarks.
 pub fn plan(operator: &SecretKey) -> CliResult<GenesisPlan> {
     let access = Access::Single(operator.public());
-    let mut plan = GenesisPlan::new("Kanjo bench", vec![("operator".to_owned(), access)])?;
+    let mut plan = GenesisPlan::development("Kanjo bench", vec![("operator".to_owned(), access)])?;
     plan.replay_window = WINDOW;
     plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
     plan.time_ms = GENESIS_MS;

@@ -160,7 +160,7 @@ impl Testbed {
         let (_anvil, chain) = start_anvil(anvil, &dir.join("anvil.log"))?;
         let key = KeyFile::generate(BANK, KeyKind::Ed25519, Protection::Plain)?;
         let operators = vec![(BANK.to_owned(), Access::Single(key.public()))];
-        let mut plan = GenesisPlan::new("Kanjo bridge demo", operators)?;
+        let mut plan = GenesisPlan::development("Kanjo bridge demo", operators)?;
         let balances = [("JPY".to_owned(), Amount(FUNDS))].into();
         plan.wallets = vec![GenesisWallet { owner: BANK.to_owned(), number: 0, balances }];
         plan.tokens = vsm_and_jpy(BANK);

@@ -141,6 +141,7 @@ impl Zone {
     fn open(plan: &ZonePlan, (name, nodes): &(String, Vec<SocketAddr>)) -> CliResult<Self> {
         let dir = plan.dir.join(name);
         let genesis = read_genesis(&dir.join("genesis.json"))?;
+        kanjo_cli_operate::first_key::mark_development(&dir)?;
         let members: Vec<_> = (1..=nodes.len()).map(|n| dir.join(format!("node-{n}"))).collect();
         let cluster = (nodes.len() > 1).then(|| Cluster::open(&members, &plan.binaries));
         let (name, nodes) = (name.clone(), nodes.clone());

@@ -66,7 +66,8 @@ pub(super) fn create_ledger(plan: &ZonePlan, name: &str, endpoints: Vec<Endpoint
     let user = |name: &str| -> CliResult<_> {
         Ok((name.to_owned(), Access::Single(development_key(&plan.home, name)?.public())))
     };
-    let mut ledger = GenesisPlan::new(&format!("Kanjo {name} zone"), vec![user(OPERATOR)?])?;
+    let mut ledger =
+        GenesisPlan::development(&format!("Kanjo {name} zone"), vec![user(OPERATOR)?])?;
     (ledger.open_registration, ledger.open_tokens) = (true, true);
     ledger.quotas.log_bytes = kanjo_cli_operate::init::DEVELOPMENT_LOG_BYTES;
     ledger.contracts = Some(ledger.open_contracts());

@@ -7,6 +7,7 @@ use futures_util::StreamExt as _;
 use kanjo_access::client::ClientTls;
 use kanjo_cli_kit::context::prompt_secret;
 use kanjo_cli_kit::error::{CliError, CliResult, EXIT_USAGE};
+use kanjo_cli_kit::secrets::{Secrets, SqlLogin};
 use serde_json::Value;
 use std::io::{self, Write};
 use std::path::Path;
@@ -33,6 +34,10 @@ const EXIT_INTERRUPTED: i32 = 130;
 pub struct Target {
     config: Config,
     tls: ClientTls,
+    /// Whether the role was given, and is not the default.
+    has_user: bool,
+    /// The home directory's login to this server, if it has one.
+    login: Option<SqlLogin>,
     /// Host and port, for display.
     pub address: String,
     /// Database name, for display.
@@ -87,6 +92,7 @@ impl Target {
         if let (None, Some(password)) = (config.get_password(), from_env) {
             config.password(password);
         }
+        let has_user = user.or(config.get_user()).is_some();
         if let Some(user) = user {
             config.user(user);
         } else if config.get_user().is_none() {
@@ -103,7 +109,31 @@ impl Target {
         config.application_name("kanjo sql");
         let address = address(&config);
         let database = config.get_dbname().unwrap_or_default().to_owned();
-        Ok(Self { config, tls, address, database })
+        Ok(Self { config, tls, has_user, login: None, address, database })
+    }
+
+    /// Looks for a login that a server at this address has left in the home directory.
+    pub fn with_login_from(self, secrets: &Secrets) -> Self {
+        // With these, the connection might go to another server than the one at `address`.
+        let has_others = self.config.get_hosts().len() + self.config.get_hostaddrs().len() > 1;
+        let address = self.address.replacen("localhost:", "127.0.0.1:", 1).parse().ok();
+        let login = address.filter(|_| !has_others).and_then(|it| secrets.sql_login(it));
+        Self { login, ..self }
+    }
+
+    /// Sets the password: the home directory's if it is for this role, or else one that is typed.
+    fn find_password(&mut self) -> CliResult {
+        let user = self.config.get_user().unwrap_or_default().to_owned();
+        if let Some(SqlLogin { roles, password }) = &self.login
+            && let Some(role) =
+                roles.iter().find(|it| **it == user).or(roles.first().filter(|_| !self.has_user))
+        {
+            self.config.user(role).password(password.expose());
+            return Ok(());
+        }
+        let otherwise = "put it in the URL, or set PGPASSWORD; 'kanjo access add' sets one";
+        self.config.password(prompt_secret(&format!("Password for {user}: "), otherwise)?);
+        Ok(())
     }
 
     fn connect_error(&self, error: &tokio_postgres::Error) -> CliError {
@@ -215,10 +245,7 @@ impl Connection {
             .map_err(|error| CliError::new("start", error))?;
         let client = match connect(&runtime, &target) {
             Err(fail) if fail.code == PASSWORD_NEEDED => {
-                let user = target.config.get_user().unwrap_or_default();
-                let otherwise = "put it in the URL, or set PGPASSWORD";
-                let password = prompt_secret(&format!("Password for {user}: "), otherwise)?;
-                target.config.password(password);
+                target.find_password()?;
                 connect(&runtime, &target)?
             }
             other => other?,

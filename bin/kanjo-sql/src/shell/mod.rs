@@ -124,7 +124,7 @@ pub fn sql(ctx: &Context, args: &SqlArgs) -> CliResult {
         Some(_) => Some(ctx.client()?),
         None => None,
     };
-    let connection = Connection::open(target)?;
+    let connection = Connection::open(target.with_login_from(&ctx.home.secrets()))?;
     let verifier = genesis.map(|genesis| Verifier::new(genesis, args.trust.clone(), node));
     if args.excel {
         kanjo_cli_kit::output::text::write_file(

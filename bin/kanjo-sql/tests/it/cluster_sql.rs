@@ -35,6 +35,43 @@ async fn wait_for(client: &Client, sql: &str, count: i64) {
     tokio::time::timeout(WAIT_TIMEOUT, wait).await.expect("it catches up");
 }
 
+#[test]
+fn a_login_that_is_removed_on_one_member_ends_on_the_others() {
+    use kanjo_harness::{program, wait};
+    kanjo_testing::binaries::sql();
+    kanjo_harness::sentinel();
+    let temporary = tempfile::tempdir().expect("a directory");
+    let mut harness = Harness::new(temporary.path());
+    harness.init(&program(), &["a", "b"]);
+    let password = temporary.path().join("password").display().to_string();
+    std::fs::write(&password, "a secret").expect("written");
+    let [a, b] = ["a", "b"].map(|name| harness.dir.join(name).display().to_string());
+    let add = |role: &str, data: &str| {
+        harness.run(&["access", "add", role, "--data", data, "--password-file", &password]);
+    };
+    let nodes = [&a, &b].map(|data| {
+        add("clerk", data);
+        add("auditor", data);
+        let node = ["node", "--data", data, "--sql", "127.0.0.1:0", "--stop-with-stdin"];
+        RunningProcess::start(harness.command(&node))
+    });
+    harness.run(&["cluster", "found", "--data", &a]);
+    let log_in = |role: &str| {
+        let url = nodes[1].process.sql().expect("a URL");
+        let mut sql = harness.command(&["sql", "--url", url, "--user", role, "-c", "SELECT 1"]);
+        sql.env("PGPASSWORD", "a secret").output().expect("it runs")
+    };
+    wait("the role logs in", || log_in("clerk").status.success());
+
+    harness.run(&["access", "remove", "clerk", "--data", &a]);
+    wait("it is refused", || String::from_utf8_lossy(&log_in("clerk").stdout).contains("28P01"));
+    assert!(log_in("auditor").status.success());
+    assert!(harness.run(&["access", "list", "--data", &b])["clerk"].is_null());
+    add("clerk", &b);
+    wait("a new login of that name works", || log_in("clerk").status.success());
+    nodes.into_iter().for_each(RunningProcess::stop);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_through_three_nodes_are_serializable() {
     let temporary = tempfile::tempdir().expect("a directory");

@@ -121,8 +121,9 @@ impl Bank {
     fn get(&self, at: usize, path: &str) -> String {
         let address = self.members[at].file.listen().unwrap();
         let mut stream = std::net::TcpStream::connect(address).unwrap();
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")
-            .unwrap();
+        let key = self.harness.authorization();
+        let headers = format!("Host: {address}\r\nAuthorization: {key}\r\nConnection: close");
+        write!(stream, "GET {path} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).unwrap();
         response

@@ -47,6 +47,7 @@ fn a_new_member_joins_from_a_snapshot_that_is_older_than_its_admission() {
         members.iter().all(has_snapshot)
     });
 
+    harness.run(&["cluster", "enroll", &dir, "d"]);
     let mut new = TestMember::join(&mut harness, "d", 0, &[]);
     new.admit(&harness, &harness.apis[0]);
     let mut typo = harness.command(&["node", "--data", &format!("{dir}/d"), "--stop-with-stdin"]);

@@ -124,7 +124,7 @@ fn a_rolling_upgrade_does_not_stop_the_cluster() {
     let (done, paid) = (AtomicBool::new(false), AtomicU64::new(0));
     let all = nodes.harness.apis.join(",");
     let (payer, home) = (&nodes.harness.apis.clone(), nodes.harness.home.clone());
-    let client = Harness { dir: PathBuf::new(), home, apis: payer.clone() };
+    let client = Harness { dir: PathBuf::new(), home, apis: payer.clone(), api_key_file: None };
     std::thread::scope(|scope| {
         let paying = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {

@@ -126,6 +126,7 @@ impl Ledger {
     fn new(data: PathBuf, name: &str) -> Self {
         let genesis = new_genesis(name);
         kanjo_node::persist::data::create(&data, &genesis, VOTE_SECRET).expect("a new ledger");
+        kanjo_cli_operate::first_key::mark_development(&data).expect("an open ledger");
         let names = (0..ACCOUNTS).map(|n| format!("u{n}"));
         let wallets: Vec<WalletId> =
             names.clone().filter_map(|name| genesis.wallet_id(&name, 0)).collect();

@@ -187,7 +187,9 @@ fn a_standalone_node_is_restored_whole_and_signs_only_once_confirmed() {
     site.fails(&node_line("--data new"), "second history");
     site.ok(&format!("restore confirm --data new --original-height {height}"));
     let node = site.start("--data new");
-    site.fails("wallet show alice", "unauthenticated");
+    let api = &site.harness.apis[0];
+    site.shell(&format!("curl -s --noproxy '*' {api}/v1/tokens | grep -q unauthenticated"));
+    site.ok("wallet show alice");
     node.stop();
 
     let time = kanjo_cli_kit::output::text::utc(earlier["time_ms"].as_u64().unwrap());
@@ -617,7 +619,9 @@ fn a_node_backs_up_continuously_to_a_real_s3_server() {
     site.ok(REGISTER);
     site.wait_backed_up(target, site.height(), 1);
     let (api, height) = (&site.harness.apis[0], site.height());
-    let metric = format!("curl -s {api}/metrics | grep -qx 'kanjo_backup_height {height}'");
+    let key = std::fs::read_to_string(site.dir.path().join("bank/auth/operator.key")).unwrap();
+    let curl = format!("curl -s --oauth2-bearer {} {api}/metrics", key.trim());
+    let metric = format!("{curl} | grep -qx 'kanjo_backup_height {height}'");
     wait("the metric follows", || {
         Command::new("sh").args(["-c", &metric]).status().unwrap().success()
     });

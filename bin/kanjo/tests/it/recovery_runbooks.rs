@@ -111,6 +111,8 @@ impl Bank {
     fn join(&self, node: &str, contact: &str, address: &str, api: &str) {
         let (contact_api, location) =
             (self.api(contact), format!("--address {address} --api {api}"));
+        let host = if api.starts_with("https") { "--host 127.0.0.1" } else { "" };
+        self.run(contact, &format!("cluster enroll . {node} {host}"));
         let join = format!("node join --contact {contact_api} --data {node} --name {node}");
         self.run(contact, &format!("{join} {location}"));
     }
@@ -118,9 +120,6 @@ impl Bank {
     fn join_on_new_ports(&self, node: &str, contact: &str) {
         let address = format!("127.0.0.1:{}", free_port());
         let has_tls = self.api(contact).starts_with("https");
-        if has_tls {
-            self.run(contact, &format!("cluster enroll . {node} --host 127.0.0.1"));
-        }
         let api = format!("http{}://127.0.0.1:{}", if has_tls { "s" } else { "" }, free_port());
         self.join(node, contact, &address, &api);
     }
@@ -315,7 +314,7 @@ fn continue_alone_from_a_backup(bank: &mut Bank) {
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn a_recovery_keeps_the_payments_that_only_the_backup_has() {
-    let mut bank = Bank::found("");
+    let mut bank = Bank::found("--threshold 1");
     bank.wait_until_settled(&["a", "b", "c"]);
     bank.assert_refused("a", "node rotate-keys --data a --name ../x", "usage");
     bank.run("a", "backup keygen keys");
@@ -359,7 +358,7 @@ fn pay_until_snapshot(bank: &mut Bank, node: &str, height: u64) {
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
-    let mut bank = Bank::found("--replay-window 20s --idempotency-window 1s");
+    let mut bank = Bank::found("--threshold 1 --replay-window 20s --idempotency-window 1s");
     pay_until_snapshot(&mut bank, "a", 1);
     bank.wait_until_settled(&["a", "b", "c"]);
     // The survivor never learns that x is admitted, so x knows an epoch that the recovery replaces.
@@ -369,7 +368,8 @@ fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
     bank.wait_until_settled(&["b", "c"]);
     bank.run("b", "cluster add x/certificate.json");
     let memberships = format!("{}/v1/proofs/memberships", bank.api("b"));
-    bank.shell(&format!("curl -sSf -o x/memberships.json {memberships}"));
+    let curl = "curl -sSf --oauth2-bearer $(cat auth/operator.key)";
+    bank.shell(&format!("{curl} -o x/memberships.json {memberships}"));
     bank.kill(&["b", "c"]);
 
     let members = "--add d/certificate.json --add e/certificate.json";
@@ -401,7 +401,7 @@ fn new_members_join_from_snapshots_before_and_after_a_recovery_and_report_it() {
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
-    let mut bank = Bank::found("");
+    let mut bank = Bank::found("--threshold 1");
     let (address, api) = (bank.certificate("c")["address"].take(), bank.api("c"));
     bank.kill(&["c"]);
     bank.shell("rm -r c");
@@ -424,7 +424,7 @@ fn a_node_whose_disk_and_keys_died_is_replaced_at_its_addresses() {
 
 #[test]
 fn one_command_replaces_a_member_and_revokes_its_api_key() {
-    let mut bank = Bank::found("--tls");
+    let mut bank = Bank::found("--threshold 1 --tls");
     bank.kill(&["c"]);
     bank.shell("mv c/auth/service.key old.key; rm -r c");
     bank.wait_until_settled(&["a", "b"]);
@@ -454,7 +454,7 @@ fn one_command_replaces_a_member_and_revokes_its_api_key() {
 #[test]
 #[ignore = "slow: cargo xtask e2e recovery"]
 fn every_key_and_certificate_is_rotated_while_payments_continue() {
-    let mut bank = Bank::found("--tls");
+    let mut bank = Bank::found("--threshold 1 --tls");
     let all = ["a", "b", "c"];
     for (node, other) in all.into_iter().zip(["b", "c", "a"]) {
         let served = |bank: &Bank| {

@@ -1,7 +1,11 @@
 //! TLS and credentials on the shipped binaries, with curl as an outside client.
 
+use kanjo_auth::{AuthDir, Credentials};
+use kanjo_cli_kit::files::read_genesis;
 use kanjo_harness::{Harness, RunningProcess, TestMember, balance, find, wait};
 use serde_json::Value;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -80,6 +84,138 @@ fn mode(path: &Path) -> u32 {
     std::fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
+/// Returns all that a server of no ledger receives from one command that is directed at it.
+fn received_by_a_stranger(shell: &Shell) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let server = std::thread::spawn(move || {
+        let mut received = String::new();
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            if head.is_empty() {
+                break;
+            }
+            received += &head.join("\n");
+            let headers = format!("kanjo-challenge: {:064}\r\nconnection: close", 0);
+            write!(stream, "HTTP/1.1 200 OK\r\n{headers}\r\ncontent-length: 2\r\n\r\n{{}}")
+                .unwrap();
+        }
+        received
+    });
+    assert!(shell.try_run(&format!("--node http://{address} status")).is_err());
+    drop(TcpStream::connect(address).unwrap());
+    server.join().unwrap()
+}
+
+#[test]
+fn a_permanent_ledger_is_closed_from_its_first_start_except_to_its_home_directory() {
+    let shell = Shell::new();
+    let stranger = Harness::new(&shell.path("stranger"));
+    let chain = shell.run("init bank --no-passphrase")["chain"].take();
+    let old = shell.run("init old")["chain"].take();
+    // The directory of an earlier release has no credential, and its home no API key.
+    let key_file =
+        |chain: &Value| shell.path(&format!("home/credentials/{}.key", chain.as_str().unwrap()));
+    std::fs::remove_dir_all(shell.path("old/auth")).unwrap();
+    std::fs::remove_file(key_file(&old)).unwrap();
+    assert_eq!(mode(&key_file(&chain)), 0o600);
+
+    shell.run("cluster enroll bank gateway");
+    let (_bank, bank) = shell.serve("node --data bank --listen 127.0.0.1:0");
+    let (_old, old_url) = shell.serve("node --data old --listen 127.0.0.1:0");
+    let (_gateway, gateway) =
+        shell.serve(&format!("gateway --data bank/gateway --listen 127.0.0.1:0 --nodes {bank}"));
+    for (url, chain) in [(&bank, &chain), (&old_url, &old), (&gateway, &chain)] {
+        for (path, status) in [
+            ("/health/live", 200),
+            ("/v1/status", 401),
+            ("/v1/wallets", 401),
+            ("/v1/genesis", 401),
+            ("/metrics", 401),
+        ] {
+            assert_eq!(shell.curl(None, &format!("{url}{path}")), status, "{url}{path}");
+        }
+        let (is_served, refusal) = stranger.try_cli_at(url, &["status"]);
+        assert!(!is_served && refusal.to_string().contains("auth/operator.key"), "{refusal}");
+        let status = || shell.try_run(&format!("--node {url} status"));
+        wait("the home directory has its key", || status().is_ok_and(|it| it["chain"] == *chain));
+    }
+    shell.add_alice(&format!("--node {gateway}"), "bank");
+    let alice = format!("--node {bank} --api-key-file alice.key");
+    shell.fails(&format!("{alice} wallet show operator"), "unknown_wallet");
+
+    let received = received_by_a_stranger(&shell).to_lowercase();
+    assert!(received.contains("/v1/status") && !received.contains("authorization"), "{received}");
+}
+
+#[test]
+fn the_sql_server_of_a_permanent_ledger_admits_only_its_home_directory() {
+    kanjo_testing::binaries::sql();
+    let shell = Shell::new();
+    shell.run("init bank --no-passphrase");
+    let start =
+        "node --data bank --listen 127.0.0.1:0 --sql 127.0.0.1:0 --sql-role cashier=operator";
+    let (node, _) = shell.serve(start);
+    let url = node.process.sql().unwrap().to_owned();
+    let query = |harness: &Harness, options: &[&str], password: &str| {
+        let sql = "SELECT current_user, symbol FROM balances";
+        let mut command = harness.command(&[&["sql", "--url", &url, "-c", sql], options].concat());
+        let output = command.env("PGPASSWORD", password).env("USER", "me").output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    wait("SQL is served", || query(&shell.harness, &[], "").contains("VSM"));
+    assert!(query(&shell.harness, &[], "").contains("operator"));
+    let as_cashier = query(&shell.harness, &["--user", "cashier"], "");
+    assert!(as_cashier.contains("cashier") && as_cashier.contains("VSM"), "{as_cashier}");
+    let stranger = Harness::new(&shell.path("stranger"));
+    for (harness, user, password, reason) in [
+        (&shell.harness, "nobody", "", "PGPASSWORD"),
+        (&stranger, "operator", "", "PGPASSWORD"),
+        (&stranger, "cashier", "", "PGPASSWORD"),
+        (&stranger, "operator", "a guess", "28P01"),
+    ] {
+        let answer = query(harness, &["--user", user], password);
+        assert!(answer.contains(reason) && !answer.contains("VSM"), "{user}: {answer}");
+    }
+    node.stop();
+    assert_eq!(shell.path("home/credentials").read_dir().unwrap().count(), 1, "only the API key");
+}
+
+#[test]
+fn several_operators_govern_by_majority_and_their_cluster_is_closed() {
+    let shell = Shell::new();
+    let mut options = String::new();
+    for (name, majority) in [("ann", 1), ("ben", 2), ("cyd", 2), ("dan", 3)] {
+        shell.run(&format!("key new {name} --no-passphrase"));
+        options.extend([" --operator ", name]);
+        for (option, threshold) in [("", majority), ("--threshold 1", 1)] {
+            let dir = format!("{name}-{threshold}-{}", option.len());
+            shell.run(&format!("cluster init {dir} --any-binary --executor a {options} {option}"));
+            let genesis = read_genesis(&shell.path(&format!("{dir}/a/genesis.json"))).unwrap();
+            assert_eq!(genesis.cluster.threshold, threshold, "{options} {option}");
+            let auth = AuthDir::of(&shell.path(&format!("{dir}/a")));
+            assert!(Credentials::of_server(&auth).unwrap().has_clients());
+        }
+    }
+}
+
+#[test]
+fn the_start_after_a_failed_first_one_serves_the_tls_that_was_asked_for() {
+    kanjo_testing::binaries::services();
+    let shell = Shell::new();
+    shell.run("key new operator --no-passphrase");
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (start, address) = ("node --data bank --wallets 127.0.0.1:0", taken.local_addr().unwrap());
+    shell.fails(&format!("{start} --listen {address} --init Bank --init-host localhost"), "start");
+    let (node, url) = shell.serve(&format!("{start} --listen 127.0.0.1:0"));
+    for url in [url.as_str(), node.announcement["wallets"].as_str().unwrap()] {
+        assert!(url.starts_with("https://"), "{url}");
+        assert_eq!(shell.curl(None, &format!("--cacert bank/auth/ca.crt {url}/health/live")), 200);
+    }
+    node.stop();
+}
+
 #[test]
 fn a_node_that_others_can_reach_has_tls_and_credentials() {
     let shell = Shell::new();
@@ -89,7 +225,6 @@ fn a_node_that_others_can_reach_has_tls_and_credentials() {
     shell.fails(start, "requires TLS");
     shell.fails("gateway --nodes http://127.0.0.1:1 --listen 0.0.0.0:0", "requires TLS");
     shell.run("tls init --data bank --host ledger.example");
-    shell.fails(start, "requires credentials");
     shell.run("api-key create staff --data bank --scope submit,read-all --out staff.key");
     std::fs::set_permissions(shell.path("bank"), std::fs::Permissions::from_mode(0o755)).unwrap();
     let (node, url) = shell.serve(start);
@@ -141,7 +276,7 @@ fn a_node_that_others_can_reach_has_tls_and_credentials() {
     shell.run("api-key revoke staff --data bank");
     std::fs::copy(&old, &file).unwrap();
     let listed = shell.run("api-key list --data bank")["credentials"].take();
-    assert_eq!([0, 1, 2].map(|it| &listed[it]["status"]), ["active", "revoked", "revoked"]);
+    assert_eq!([0, 1, 3].map(|it| &listed[it]["status"]), ["active", "revoked", "revoked"]);
 }
 
 #[test]

@@ -370,9 +370,9 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
     server.arg("--api-key-file=data/auth/sql.key");
     let _server = RunningProcess::spawn(server);
     let query = || {
-        site.sh(&format!("timeout 80 psql -At postgresql://{sql}/kanjo -c 'SELECT 7' 2>&1 || true"))
+        site.sh(&format!("$KANJO --home home sql --url {sql} --csv -c 'SELECT 7 n' 2>&1 || true"))
     };
-    wait("the old SQL server answers", || query() == "7\n");
+    wait("the old SQL server answers", || query() == "n\n7\n");
     assert_eq!(activate(), Value::Null);
     assert!(pay_in_next_format(&load));
     wait("it says why it has stopped", || query().contains("has activated protocol version 255"));
@@ -384,7 +384,7 @@ fn an_old_binary_reads_nothing_of_a_standalone_ledger_after_an_activation() {
 
     site.sh("export KANJO_TEST_PROTOCOL=1; $KANJO verify --data data
         $KANJO backup --data data --to backup --key keys/backup.key");
-    let node = format!("$KANJO node --data data --listen {listen}");
+    let node = format!("$KANJO --home home node --data data --listen {listen}");
     let fingerprint = || site.sh("find data -type f | sort | xargs sha256sum");
     let before = fingerprint();
     assert_too_old(&site, &node);

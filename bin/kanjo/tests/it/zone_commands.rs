@@ -66,7 +66,7 @@ fn network(dir: &Path) -> (ZoneNetwork, Shell) {
 
 fn start_node(data: &Path) -> (RunningProcess, String) {
     let mut command = node_command(Command::new(program()), data);
-    command.args(["--listen", "127.0.0.1:0"]);
+    command.args(["--listen", "127.0.0.1:0", "--home"]).arg(data.with_file_name("home"));
     let node = RunningProcess::start(command);
     let api = node.process.api().unwrap().to_owned();
     (node, api)

@@ -17,6 +17,10 @@ use std::sync::Arc;
 pub struct ClientAuth {
     /// The API key.
     pub api_key: Option<ApiKey>,
+    /// Keys of any ledgers, for a client without `api_key`. It sends a server only the one that the
+    /// server [proves](crate::challenge) to know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub candidate_keys: Vec<ApiKey>,
     /// The PEM files of a client certificate and of its private key, for mutual TLS.
     pub certificate: Option<(PathBuf, PathBuf)>,
     /// A PEM file of the certificate authorities to trust instead of the operating system's.

@@ -13,7 +13,11 @@ pub enum Denial {
     #[error("Web pages of other sites are refused; the operator can add one with --allow-origin.")]
     CrossSite,
     /// The request has no credential, but needs one.
-    #[error("This request needs an API key or a client certificate.")]
+    #[error(
+        "This request needs an API key or a client certificate. A ledger's first key is \
+        auth/operator.key in its directory, and a Wallets Manager's is api.key. The operator \
+        creates others with 'kanjo api-key create'."
+    )]
     NoCredential,
     /// The key or certificate is not known.
     #[error("The API key or client certificate is not known to this server.")]

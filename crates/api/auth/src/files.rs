@@ -8,6 +8,8 @@
 //! DATA/auth/ca.key             its key, only where certificates are issued
 //! DATA/auth/service.key        the API key with which a member or gateway calls the nodes
 //! DATA/auth/admin.key          the API key of local commands; valid on this node only
+//! DATA/auth/operator.key       the ledger's first API key, where it was created
+//! DATA/auth/development        marks a development ledger, which gets no such key
 //! DATA/auth/sql.key            the API key of the node's SQL server; valid on this node only
 //! DATA/auth/local.json         the address at which local commands reach the node
 //! DATA/auth/audit/             the audit log
@@ -229,6 +231,8 @@ impl AuthDir {
         ca_key = "ca.key";
         service_key = "service.key";
         admin_key = "admin.key";
+        operator_key = "operator.key";
+        development = "development";
         sql_key = "sql.key";
         local_api = "local.json";
         audit = "audit";

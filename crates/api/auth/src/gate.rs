@@ -23,7 +23,7 @@ use crate::session::{self, SIGN_IN_PATH, Session, Token};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
 use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
-use crate::{Scope, Scopes, origin, url_token};
+use crate::{Scope, Scopes, challenge, origin, url_token};
 use http::request::Parts;
 use http::{HeaderValue, header};
 use kanjo_limits::ClientId;
@@ -56,7 +56,7 @@ pub struct AccessConfig {
 #[derive(Debug, Clone, Copy)]
 pub struct Peer {
     from: IpAddr,
-    local: IpAddr,
+    local: SocketAddr,
     certificate: Option<Fingerprint>,
 }
 
@@ -64,9 +64,10 @@ impl Peer {
     /// Describes a connection. `certificate` is the one, in DER, whose key the client has proved to
     /// hold in the TLS handshake.
     #[must_use]
-    pub fn new(from: IpAddr, local: IpAddr, certificate: Option<&[u8]>) -> Self {
+    pub fn new(from: IpAddr, local: SocketAddr, certificate: Option<&[u8]>) -> Self {
         let certificate = certificate.map(certificate_fingerprint);
-        Self { from: from.to_canonical(), local: local.to_canonical(), certificate }
+        let local = SocketAddr::new(local.ip().to_canonical(), local.port());
+        Self { from: from.to_canonical(), local, certificate }
     }
 }
 
@@ -402,7 +403,7 @@ impl Gate {
 
     fn is_own_host(&self, host: &str, peer: &Peer) -> bool {
         origin::is_loopback(host)
-            || origin::address_of(host) == Some(peer.local)
+            || origin::address_of(host) == Some(peer.local.ip())
             || self.hosts.iter().any(|allowed| allowed.eq_ignore_ascii_case(host))
             || self.tls.as_ref().is_some_and(|tls| tls.is_valid_for(host))
     }
@@ -562,6 +563,16 @@ impl Gate {
         }
         request.extensions.insert(principal.clone());
         Ok(Pass { gate: Arc::clone(self), principal, right, claim, line, is_recorded: false })
+    }
+
+    /// Returns the response to the [`challenge`] of an admitted request, if it has one about a key
+    /// that this server knows.
+    #[must_use]
+    pub fn respond_to_challenge(&self, request: &Parts, peer: &Peer) -> Option<HeaderValue> {
+        let headers = (request.uri.path() == challenge::PATH).then_some(&request.headers)?;
+        let (asked, host) = (headers.get(challenge::HEADER)?, headers.get(header::HOST)?);
+        let index = self.credentials().unwrap_or_else(|_| self.store.index());
+        challenge::respond(asked, host, peer.local, |hint| index.key_hash(hint))
     }
 
     /// Counts a refused request, and writes it to the audit log.

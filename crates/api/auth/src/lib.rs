@@ -21,6 +21,7 @@ mod access_log;
 mod access_overflow;
 mod admin;
 pub mod audit;
+pub mod challenge;
 mod client;
 mod counts;
 mod credentials;

@@ -15,8 +15,10 @@
 //! - The set stays below [`SET_BYTES_MAX`], except for revocations, which are always accepted.
 
 use crate::AuthError;
+use crate::challenge::Hint;
 use crate::credentials::{Credential, Credentials, FILE_CHECK_INTERVAL, Fingerprint, file_text};
 use crate::files::{FILE_BYTES_MAX, FileVersion, write_private};
+use kanjo_types::Hash;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -93,6 +95,15 @@ impl Index {
 
     pub(crate) fn find(&self, fingerprint: &Fingerprint) -> Option<&Credential> {
         self.set.all().get(*self.positions.get(fingerprint)?)
+    }
+
+    /// Returns the hash of the API key that starts with `hint`.
+    pub(crate) fn key_hash(&self, hint: Hint) -> Option<Hash> {
+        let mut least = Hash([0; 32]);
+        *least.0.first_chunk_mut()? = hint;
+        let (found, _) = self.positions.range(Fingerprint::KeySha256(least)..).next()?;
+        let Fingerprint::KeySha256(hash) = found else { return None };
+        hash.0.starts_with(&hint).then_some(*hash)
     }
 
     /// Returns the credentials that have changed after the change `number`, oldest change first.

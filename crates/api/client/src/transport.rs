@@ -5,13 +5,15 @@
 //! - Before any other request to an address, a ledger's client asks for the status there, and
 //!   refuses a node of another build, or of another ledger than the one that it is bound to. It
 //!   asks again after the node was unreachable or behind.
+//! - One of the candidate keys goes only to an address whose server has just proved to know it.
 
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
 use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
 use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
-use kanjo_auth::{ClientAuth, is_safe_for_secrets};
+use kanjo_auth::challenge::{self, Challenge};
+use kanjo_auth::{ApiKey, ClientAuth, is_safe_for_secrets};
 use kanjo_runtime::backoff::{Backoff, jitter, transfer_time};
 use kanjo_types::ChainId;
 use kanjo_types::genesis;
@@ -20,7 +22,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use ureq::config::Config;
 use ureq::http::{HeaderValue, Response, StatusCode, Uri, header};
 use ureq::typestate::{WithBody, WithoutBody};
@@ -124,6 +126,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 /// connection that broke silently would otherwise be read for ever.
 const STREAM_LIFETIME: Duration = Duration::from_secs(60);
 
+/// Time for which the response to a challenge counts. Another ledger may take the address later.
+const PROOF_LIFETIME: Duration = Duration::from_secs(1);
+
 /// Maximum number of addresses per client.
 const ADDRESSES_MAX: usize = 64;
 
@@ -146,6 +151,16 @@ struct Address {
     base: String,
     /// Whether the server has passed [`Transport::check_status`].
     is_checked: Arc<AtomicBool>,
+    proven: Arc<Mutex<ProvenKey>>,
+}
+
+/// The result of the last challenge to a server.
+#[derive(Debug, Default)]
+struct ProvenKey {
+    /// The `Authorization` header of the candidate key that the server knows, if there is one.
+    authorization: Option<HeaderValue>,
+    /// The time of the response, unless a request has failed since.
+    at: Option<Instant>,
 }
 
 /// Resolves IP addresses on the calling thread. To enforce a timeout, the default resolver starts a
@@ -184,6 +199,8 @@ pub(crate) struct Transport {
     agent: Agent,
     /// The `Authorization` header, if the client has an API key.
     authorization: Option<HeaderValue>,
+    /// Empty if the client has an API key.
+    candidate_keys: Arc<[ApiKey]>,
     server: Server,
     /// Never empty.
     addresses: Arc<[Address]>,
@@ -229,13 +246,15 @@ impl Transport {
         }
         let unusable = |problem| ClientError::Tls { url: url.to_owned(), problem };
         let tls = auth.tls().map_err(|error| unusable(error.to_string()))?;
+        let candidates = auth.candidate_keys.iter().filter(|_| auth.api_key.is_none());
         Ok(Self {
             agent: http_agent(tls, limits.connect),
-            authorization: auth.api_key.as_ref().map(kanjo_auth::ApiKey::header),
+            authorization: auth.api_key.as_ref().map(ApiKey::header),
+            candidate_keys: candidates.cloned().collect(),
             server,
             addresses: bases
                 .into_iter()
-                .map(|base| Address { base, is_checked: Arc::default() })
+                .map(|base| Address { base, is_checked: Arc::default(), proven: Arc::default() })
                 .collect(),
             current: Arc::default(),
             seen: Arc::default(),
@@ -244,11 +263,33 @@ impl Transport {
         })
     }
 
-    fn authorized<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        match &self.authorization {
+    fn authorized<B>(&self, address: &Address, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        match self.authorization.clone().or_else(|| address.proven.lock().authorization.clone()) {
             Some(authorization) => request.header(header::AUTHORIZATION, authorization),
             None => request,
         }
+    }
+
+    /// Asks the server at `address` which of the candidate keys it knows, unless it has just said.
+    fn find_key(&self, address: &Address) -> Result<(), TransportError> {
+        let is_fresh = || address.proven.lock().at.is_some_and(|at| at.elapsed() < PROOF_LIFETIME);
+        if self.candidate_keys.is_empty() || is_fresh() {
+            return Ok(());
+        }
+        let url = [address.base.as_str(), challenge::PATH].concat().parse::<Uri>();
+        let Some(url) = url.ok().filter(is_safe_for_secrets) else { return Ok(()) };
+        let challenge = Challenge::new(&self.candidate_keys)
+            .map_err(|error| TransportError::Final(self.bad_response(&error.to_string())))?;
+        let request = self.agent.get(&url).header(challenge::HEADER, challenge.header());
+        let request = request.config().timeout_global(Some(self.limits.read)).build();
+        let response = request.call().map_err(|it| self.classify_error(it, self.limits.read))?;
+        let proof = response.headers().get(challenge::HEADER);
+        let key = proof.and_then(|proof| challenge.proven_key(&url, proof));
+        *address.proven.lock() =
+            ProvenKey { authorization: key.map(ApiKey::header), at: Some(Instant::now()) };
+        // Reading the body frees the connection. The caller's own request reports any refusal.
+        let _ = self.read_response(response, self.limits.read);
+        Ok(())
     }
 
     /// Returns the address currently in use.
@@ -274,8 +315,7 @@ impl Transport {
 
     /// Returns a transport that accepts only nodes of the ledger `chain`.
     pub(crate) fn bound_to(&self, chain: ChainId) -> Self {
-        let unchecked =
-            |it: &Address| Address { base: it.base.clone(), is_checked: Arc::default() };
+        let unchecked = |it: &Address| Address { is_checked: Arc::default(), ..it.clone() };
         let addresses = self.addresses.iter().map(unchecked).collect();
         Self { server: Server::Ledger(Some(chain)), addresses, ..self.clone() }
     }
@@ -315,7 +355,7 @@ impl Transport {
     }
 
     fn plain_query(&self, address: &Address, path: &str) -> RequestBuilder<WithoutBody> {
-        self.authorized(self.agent.get(format!("{}{path}", address.base)))
+        self.authorized(address, self.agent.get(format!("{}{path}", address.base)))
     }
 
     /// Starts a GET request whose response must continue what this client has seen.
@@ -340,7 +380,7 @@ impl Transport {
         let mut others = self.addresses.len() - 1;
         loop {
             let address = self.address();
-            match send(address) {
+            match send(address).inspect_err(|_| address.proven.lock().at = None) {
                 Err(TransportError::Final(error))
                     if others > 0 && error.code() == Some("witness") =>
                 {
@@ -358,6 +398,7 @@ impl Transport {
 
     /// Checks the status of the node at `address`, unless it has passed already.
     fn check_node(&self, address: &Address) -> Result<(), TransportError> {
+        self.find_key(address)?;
         if self.server == Server::Service || address.is_checked.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -402,6 +443,8 @@ impl Transport {
             // Most commands begin with the status, and so need no further round trip for the check.
             if !is_status || self.seen.lock().height > 0 {
                 self.check_node(address)?;
+            } else {
+                self.find_key(address)?;
             }
             let body = self.call(self.query(address, path))?;
             if is_status {
@@ -454,7 +497,7 @@ impl Transport {
     }
 
     fn post(&self, address: &Address, path: &str) -> RequestBuilder<WithBody> {
-        self.authorized(self.agent.post(format!("{}{path}", address.base)))
+        self.authorized(address, self.agent.post(format!("{}{path}", address.base)))
     }
 
     fn send(

@@ -7,6 +7,7 @@ use kanjo_cli_kit::process::{Process, node_command};
 use kanjo_cli_operate::cluster::init::ClusterPlan;
 use kanjo_cli_operate::cluster::status::wait_ready;
 use kanjo_cli_operate::error::{member_error, operator_error};
+use kanjo_cli_operate::first_key::mark_development;
 use kanjo_cli_operate::member::sentinel_command;
 use kanjo_node::member::{self, MemberFile, OperatorError, OperatorRequest};
 use kanjo_types::Genesis;
@@ -205,13 +206,15 @@ impl Cluster {
         Ok((Self::open(&dirs, binaries)?, genesis))
     }
 
-    /// Reads the members in `dirs`, without starting them.
+    /// Reads the members of a development cluster in `dirs`, without starting them.
     ///
     /// # Errors
     /// Fails if one of them is not a member's directory.
     pub fn open(dirs: &[PathBuf], binaries: &Binaries) -> CliResult<Self> {
         let members = dirs.iter().map(|dir| Member::open(dir, binaries));
-        Ok(Self { members: members.collect::<CliResult<_>>()? })
+        let members = members.collect::<CliResult<_>>()?;
+        dirs.iter().try_for_each(|dir| mark_development(dir))?;
+        Ok(Self { members })
     }
 
     /// Returns the API URLs of all members.

@@ -2,6 +2,7 @@
 //! the local admin key.
 
 use crate::error::{CliError, CliResult};
+use crate::secrets::Secrets;
 use clap::Args;
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, LocalApi};
 use kanjo_client::{Client, Limits};
@@ -30,6 +31,10 @@ pub struct ConnectArgs {
     /// Private key of the client certificate (PEM) [env: KANJO_TLS_CLIENT_KEY].
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     pub(crate) tls_client_key: Option<PathBuf>,
+    /// The home directory's keys, for a client that is given no credential.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) secrets: Option<Secrets>,
 }
 
 /// A ledger or service that has a local name, which options such as `--node` accept in place of its
@@ -53,11 +58,11 @@ impl Connection {
     /// # Errors
     /// Fails if the API key cannot be read.
     pub fn auth(&self) -> CliResult<ClientAuth> {
-        let ConnectArgs { api_key_file, tls_ca: ca, tls_client_cert, tls_client_key } =
+        let ConnectArgs { api_key_file, tls_ca: ca, tls_client_cert, tls_client_key, .. } =
             self.files.clone();
         let api_key = api_key_file.as_deref().map(ApiKey::read).transpose()?;
         let certificate = tls_client_cert.zip(tls_client_key);
-        Ok(ClientAuth { api_key, certificate, ca, pinned: None })
+        self.files.or_from_home(ClientAuth { api_key, certificate, ca, ..ClientAuth::default() })
     }
 
     /// Returns a client with [that credential](Self::auth).
@@ -82,6 +87,7 @@ impl ConnectArgs {
             tls_ca: self.tls_ca.or(stored.tls_ca),
             tls_client_cert: self.tls_client_cert.or(stored.tls_client_cert),
             tls_client_key: self.tls_client_key.or(stored.tls_client_key),
+            secrets: self.secrets.or(stored.secrets),
         }
     }
 
@@ -96,6 +102,7 @@ impl ConnectArgs {
             tls_ca: absolute(&self.tls_ca)?,
             tls_client_cert: absolute(&self.tls_client_cert)?,
             tls_client_key: absolute(&self.tls_client_key)?,
+            secrets: self.secrets.clone(),
         })
     }
 
@@ -123,7 +130,17 @@ impl ConnectArgs {
             return Err(CliError::usage("--tls-client-cert and --tls-client-key go together"));
         }
         let (certificate, ca) = (certificate.zip(key), path(&self.tls_ca, "KANJO_TLS_CA"));
-        Ok(ClientAuth { api_key, certificate, ca, pinned: None })
+        self.or_from_home(ClientAuth { api_key, certificate, ca, ..ClientAuth::default() })
+    }
+
+    /// Adds the home directory's keys to `given`, unless that has a credential.
+    fn or_from_home(&self, given: ClientAuth) -> CliResult<ClientAuth> {
+        match &self.secrets {
+            Some(secrets) if given.api_key.is_none() && given.certificate.is_none() => {
+                Ok(ClientAuth { candidate_keys: secrets.api_keys()?, ..given })
+            }
+            _ => Ok(given),
+        }
     }
 }
 

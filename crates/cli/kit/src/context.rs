@@ -146,7 +146,8 @@ impl Context {
     /// Returns the files that the options specify, or else the named connection.
     pub fn credential_files(&self) -> ConnectArgs {
         let stored = self.connection().map(|connection| connection.files.clone());
-        (*self.connect).clone().or(stored.unwrap_or_default())
+        let files = (*self.connect).clone().or(stored.unwrap_or_default());
+        ConnectArgs { secrets: Some(self.home.secrets()), ..files }
     }
 
     /// Returns a client for another node of the same ledger, with the same credential, or for a
@@ -164,7 +165,8 @@ impl Context {
         let named = named_connection(&self.home, text)?;
         let (url, stored) =
             named.map_or((text.to_owned(), Default::default()), |it| (it.url, it.files));
-        Ok((url, (*self.connect).clone().or(stored).resolve()?))
+        let files = ConnectArgs { secrets: None, ..(*self.connect).clone().or(stored) };
+        Ok((url, files.resolve()?))
     }
 
     /// Returns a client for an administrative request: to the node in `data` with its local admin
@@ -200,11 +202,16 @@ impl Context {
     }
 
     /// Returns a client for another ledger: a named connection with its own credential, or an
-    /// address without any. This ledger's credential is never sent there.
+    /// address with at most its own key from the home directory. This ledger's credential is never
+    /// sent there.
     pub fn peer_client(&self, peer: &str) -> CliResult<Client> {
         match named_connection(&self.home, peer)? {
             Some(connection) => connection.client(),
-            None => Ok(Client::new(peer)?),
+            None => {
+                let files =
+                    ConnectArgs { secrets: Some(self.home.secrets()), ..Default::default() };
+                Connection { chain: None, url: peer.to_owned(), files }.client()
+            }
         }
     }
 
@@ -354,7 +361,9 @@ pub fn named_connection(home: &Home, text: &str) -> CliResult<Option<Connection>
         return Ok(None);
     }
     let mut connections = home.connections()?;
-    connections.remove(text).map(Some).ok_or_else(|| {
+    let mut named = connections.remove(text);
+    named.iter_mut().for_each(|named| named.files.secrets = Some(home.secrets()));
+    named.map(Some).ok_or_else(|| {
         let names: Vec<&str> = connections.keys().map(String::as_str).collect();
         let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let home = home.directory().display();
@@ -507,6 +516,7 @@ impl PeerArgs {
             tls_ca: self.peer_tls_ca.clone(),
             tls_client_cert: self.peer_tls_client_cert.clone(),
             tls_client_key: self.peer_tls_client_key.clone(),
+            secrets: Some(home.secrets()),
         };
         Ok(match named_connection(home, &url)? {
             Some(named) => Connection { files: files.or(named.files), ..named },

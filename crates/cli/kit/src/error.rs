@@ -242,7 +242,10 @@ pub fn hint_for_code(code: &str) -> Option<&'static str> {
         "refund_exceeds_payment" => {
             "name an amount that, with earlier refunds, is within the payment"
         }
-        "unauthenticated" => "pass a credential: --api-key-file FILE, or --tls-client-cert FILE",
+        "unauthenticated" => {
+            "pass a credential: --api-key-file FILE, or --tls-client-cert FILE; the ledger's own \
+             --home has its operator's key"
+        }
         "forbidden" => "ask the operator for a credential with this right (kanjo api-key create)",
         "wrong_chain" => "draft and sign it again for this ledger",
         "overloaded" | "storage_full" | "stopping" | "no_leader" | "no_node" | "behind"

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! ~/.kanjo/keys/NAME.json            key files
+//! ~/.kanjo/credentials/              API keys and SQL passwords
 //! ~/.kanjo/ledgers/<chain 16>.json   { version, chain, users: {name: id}, wallets: {name: id} }
 //! ~/.kanjo/ledgers/<chain 64>.tokens.json   { token number: { symbol, decimals } }
 //! ~/.kanjo/zones.json                { name: { chain, url, files } }
@@ -11,6 +12,7 @@
 
 use crate::connect::Connection;
 use crate::error::{CliError, CliResult};
+use crate::secrets::Secrets;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
 use kanjo_runtime::files::Readers;
@@ -56,6 +58,11 @@ impl Home {
     /// Returns the key store.
     pub fn keys(&self) -> KeyStore {
         KeyStore::new(self.directory.join("keys"))
+    }
+
+    /// Returns the credentials for the ledgers that were created or run with this home.
+    pub fn secrets(&self) -> Secrets {
+        Secrets::new(self.directory.join("credentials"))
     }
 
     fn book_path(&self, chain: ChainId) -> PathBuf {

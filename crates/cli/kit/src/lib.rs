@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `allocator`, `error`, `parse`, `files`, `output` | errors, input and output |
 //! | `interrupt`, `shutdown`, `external`, `process` | signals, other binaries, child processes |
-//! | `connect`, `home`, `proven`, `trust` | credentials, keys, names and verified records |
+//! | `secrets`, `connect`, `home`, `proven`, `trust` | credentials, keys, names, verified records |
 //! | `progress`, `context` | the state of one invocation |
 //! | `args`, `policy`, `describe` | ledger objects from text and as text |
 //! | `draft`, `submit`, `dry_run`, `roles`, `keyring` | signing and submitting transactions |
@@ -42,6 +42,7 @@ pub mod progress;
 pub mod proven;
 pub mod quorum;
 pub mod roles;
+pub mod secrets;
 pub mod server;
 pub mod settings;
 pub mod shutdown;

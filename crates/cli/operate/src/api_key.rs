@@ -84,8 +84,8 @@ pub struct Location {
     proxy       act for other clients; see 'kanjo cluster enroll'\n  \
     fund        at a Wallets Manager: top up, withdraw, pay from its treasury or to other wallets\n\n\
     Only a hash of the key is stored, at every node and gateway. Without --data, the key has at most\n\
-    the rights of the one that creates it, and is revoked with that one. From the first credential\n\
-    on, anonymous requests are refused.")]
+    the rights of the one that creates it, and is revoked with that one. From its first credential\n\
+    on, a development ledger refuses anonymous requests too.")]
 pub struct CreateArgs {
     /// Name under which the client appears in logs and limits. It is never reused.
     name: String,

@@ -32,7 +32,7 @@ pub struct GatewayArgs {
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8470", value_parser = parse_listen)]
     listen: SocketAddr,
     /// Directory that 'kanjo cluster enroll' created: the gateway's key, credentials, certificate
-    /// and logs. Without it, the gateway serves only anonymous clients on loopback.
+    /// and logs. Without it, the gateway serves only a development ledger, on loopback.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     #[command(flatten)]

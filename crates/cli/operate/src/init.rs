@@ -1,6 +1,8 @@
 //! `kanjo init`: creates a single-node ledger.
 
+use crate::first_key;
 use clap::Args;
+use kanjo_auth::{AuthDir, Credentials};
 use kanjo_cli_commands::accounts::key::new_key;
 use kanjo_cli_commands::accounts::quota::{QuotaArg, parse_quota};
 use kanjo_cli_commands::inspect::status::protocol_text;
@@ -129,6 +131,8 @@ pub struct GenesisPlan {
     pub operators: Vec<(String, Access)>,
     /// Further users by name.
     pub users: Vec<(String, Access)>,
+    /// Whether its nodes admit anonymous clients on loopback. Otherwise it gets a first API key.
+    pub is_development: bool,
     /// Whether anyone may register users.
     pub open_registration: bool,
     /// Whether anyone may create tokens.
@@ -162,6 +166,7 @@ impl GenesisPlan {
             name: name.to_owned(),
             operators,
             users: Vec::new(),
+            is_development: false,
             open_registration: false,
             open_tokens: false,
             quotas: Quotas::DEFAULT,
@@ -173,6 +178,11 @@ impl GenesisPlan {
             time_ms: now_ms(),
             vote_secret,
         })
+    }
+
+    /// Works like [`Self::new`], for a ledger that admits anonymous clients on loopback.
+    pub fn development(name: &str, operators: Vec<(String, Access)>) -> CliResult<Self> {
+        Ok(Self { is_development: true, ..Self::new(name, operators)? })
     }
 
     /// Returns rules under which anyone may deploy. The chain id is as random as the vote key, and
@@ -222,6 +232,14 @@ impl GenesisPlan {
         kanjo_node::persist::data::create(dir, &genesis, *self.vote_secret)
             .map_err(|error| CliError::new("data", error))?;
         kanjo_node::clock::initialize(dir).map_err(|error| CliError::file(dir, error))?;
+        if self.is_development {
+            first_key::mark_development(dir)?;
+        } else {
+            let path = AuthDir::of(dir).credentials();
+            let mut credentials = Credentials::read(&path)?;
+            credentials.add(first_key::create(dir, &genesis)?)?;
+            credentials.write(&path)?;
+        }
         Ok(genesis)
     }
 }
@@ -248,7 +266,7 @@ pub const DEVELOPMENT_LOG_BYTES: u64 = 1 << 40;
 pub fn development_plan(ctx: &Context, name: &str) -> CliResult<GenesisPlan> {
     let key = development_key(&ctx.home, OPERATOR)?;
     let mut plan =
-        GenesisPlan::new(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
+        GenesisPlan::development(name, vec![(OPERATOR.to_owned(), Access::Single(key.public()))])?;
     plan.open_registration = true;
     plan.open_tokens = true;
     plan.quotas.log_bytes = DEVELOPMENT_LOG_BYTES;
@@ -327,9 +345,13 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
     let chain = genesis.chain_id();
+    first_key::copy_to_home(ctx, &args.dir, chain)?;
     let wallet = genesis.wallet_id(&first, 0);
     let dir = args.dir.display();
-    let json = json!({ "chain": chain, "data": args.dir, "operator": first, "wallet": wallet });
+    let json = json!({
+        "chain": chain, "data": args.dir, "operator": first, "wallet": wallet,
+        "api_key_file": AuthDir::of(&args.dir).operator_key(),
+    });
     ctx.output(&json, || {
         say!("Created ledger {} in {dir}.", bold(&args.name));
         say!("  chain     {chain}");
@@ -337,6 +359,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         say!("  operator  {first}, holding {} VSM", group_digits(&args.vsm_supply));
         say!("  genesis   {dir}/genesis.json (public: proofs are checked against it)");
         say!("  vote key  {dir}/vote.key (secret: the node signs blocks with it)");
+        say!("  API key   {dir}/auth/operator.key (secret: commands use a copy in their home)");
         say!();
         say!("{}", dim("Next:"));
         say!("  {} node --data {dir}", ctx.program());

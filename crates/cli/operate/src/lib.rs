@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `error`, `config`, `audit` | a member's errors and settings, the progress of an audit |
 //! | `measurement` | the hash of a binary |
-//! | `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
+//! | `first_key`, `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
 //! | `attestor`, `broker`, `clock`, `confinement`, `crypto`, `sign_up`, `split`, `web` | options |
 //! | `archive`, `backup`, `verify`, `books` | copies of a ledger, and their verification |
 //! | `member`, `cluster`, `provision`, `upgrade` | the life cycle of a cluster |
@@ -28,6 +28,7 @@ mod confinement;
 pub mod crypto;
 pub mod disaster;
 pub mod error;
+pub mod first_key;
 pub mod gateway;
 pub mod init;
 pub mod measurement;

@@ -77,7 +77,7 @@ pub(crate) fn with_sentinel<T>(
 #[command(
     after_help = "Example:\n  kanjo node join --contact https://10.0.0.1:8480 --data ./bank-4 \
     --name node-4 \\\n    --address 10.0.0.4:8490 --api https://10.0.0.4:8480\n\n\
-    If the cluster has credentials, 'kanjo cluster enroll' must have prepared the directory.\n\
+    Except for a development cluster, 'kanjo cluster enroll' must have prepared the directory.\n\
     Creates the directory, the sentinel's keys and DIR/certificate.json. After a governor\n\
     admits the node with 'kanjo cluster add', run 'kanjo node --data DIR'.\n\
     The node catches up and then starts voting."
@@ -208,6 +208,10 @@ pub fn join(ctx: &Context, args: &JoinArgs) -> CliResult {
     let attestor = attestor.unwrap_or(AttestorChoice::SOFTWARE);
     let new = NewMember { name: &args.name, kind, endpoints, attestor };
     let (certificate, epoch) = new.create(dir, &genesis, &client, &args.contact)?;
+    // Only a development cluster answers a node that has no key.
+    if !AuthDir::of(dir).service_key().exists() {
+        crate::first_key::mark_development(dir)?;
+    }
     let file = dir.join("certificate.json");
     let json = json!({
         "chain": chain, "epoch": epoch, "certificate": certificate, "file": file,

@@ -7,8 +7,8 @@
 //! ```
 //! # Invariants
 //! - Bytes received before the TLS handshake are never treated as having arrived over TLS.
-//! - If there is a roles file, every login requires a password. An unknown role gets the same
-//!   responses, with the same timing, as a known one.
+//! - If there is a roles file or a temporary password, every login requires a password. An unknown
+//!   role gets the same responses, with the same timing, as a known one.
 //! - Connections that have not logged in are limited in number and time, and cannot keep others
 //!   out.
 
@@ -17,10 +17,12 @@ use crate::audit::writer::{AuditEvent, AuditLog, Durability};
 use crate::incoming::{Incoming, MemoryBudget, ReadError, first};
 use crate::message::{BadMessage, FIRST_BYTES_MAX, StartupRequest};
 use crate::outgoing::Outgoing;
-use crate::roles::{RoleFile, RolesError};
+use crate::roles::{RoleEntry, RoleFile, RolesError, Verifier};
 use crate::throttle::Throttle;
 use crate::tls::Tls;
 use bytes::{Buf as _, BytesMut};
+use kanjo_auth::files::FileVersion;
+use kanjo_auth::{AuthDir, Credentials};
 use kanjo_custody::{Custodian, Limits};
 use kanjo_limits::{Alerts, ClientId, Pool, Reason};
 use kanjo_types::UserId;
@@ -33,7 +35,6 @@ use pgwire::messages::{PgWireBackendMessage as Answer, PgWireFrontendMessage as 
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -76,25 +77,35 @@ pub enum StartupOutcome {
     Cancel(CancelRequest),
 }
 
-/// The cached roles file, reloaded whenever it changes.
+/// The cached roles file, reloaded whenever it or the credentials of its node change.
 #[derive(Debug)]
 struct RoleCache {
     path: PathBuf,
     read: Mutex<(FileId, Arc<RoleFile>)>,
 }
 
-/// Inode, modification time and size: detects that a file was replaced.
-type FileId = (u64, i64, i64, u64);
+/// The versions of the roles file and of the credentials.
+type FileId = [FileVersion; 2];
 
-fn file_id(path: &Path) -> io::Result<FileId> {
-    let data = std::fs::metadata(path)?;
-    Ok((data.ino(), data.mtime(), data.mtime_nsec(), data.size()))
+/// Returns the file in which the node beside the roles file at `path` keeps what it has learned.
+fn credentials_path(path: &Path) -> PathBuf {
+    AuthDir::of(path.ancestors().nth(2).unwrap_or(path)).known_credentials()
+}
+
+fn file_id(path: &Path) -> FileId {
+    [FileVersion::of(path), FileVersion::of(&credentials_path(path))]
 }
 
 impl RoleCache {
     /// Reads the file, and keeps the revocations in it, which may come from another server.
     fn load(path: &Path) -> Result<Option<RoleFile>, RolesError> {
-        let file = RoleFile::load(path)?;
+        let mut file = RoleFile::load(path)?;
+        if let Some(file) = &mut file {
+            let credentials = Credentials::read(&credentials_path(path)).map_err(|error| {
+                RolesError::Io { path: path.to_owned(), error: io::Error::other(error) }
+            })?;
+            file.apply_tombstones(&credentials);
+        }
         if let Some(Err(error)) = file.as_ref().map(|file| file.save_revocations(path)) {
             tracing::error!(%error, "cannot save the revoked logins; an old file could undo them");
         }
@@ -102,16 +113,15 @@ impl RoleCache {
     }
 
     fn open(path: &Path) -> Result<Option<Self>, RolesError> {
+        let id = file_id(path);
         let Some(file) = Self::load(path)? else { return Ok(None) };
-        let io = |error| RolesError::Io { path: path.to_owned(), error };
-        let id = file_id(path).map_err(io)?;
         Ok(Some(Self { path: path.to_owned(), read: Mutex::new((id, Arc::new(file))) }))
     }
 
     /// Returns the current roles, reloading the file if it has changed.
     fn current(&self) -> Result<Arc<RoleFile>, RolesError> {
         let io = |error| RolesError::Io { path: self.path.clone(), error };
-        let id = file_id(&self.path).map_err(io)?;
+        let id = file_id(&self.path);
         let mut read = self.read.lock();
         if read.0 != id {
             let gone = || io(io::ErrorKind::NotFound.into());
@@ -195,6 +205,8 @@ pub struct ClientLimits {
 pub struct Authenticator {
     tls: Option<Tls>,
     roles: Option<RoleCache>,
+    /// The logins of a server without a roles file, if it requires a password all the same.
+    temporary: Option<Arc<RoleFile>>,
     throttle: Throttle,
     /// The refusals so far.
     pub alerts: Arc<Alerts>,
@@ -242,8 +254,29 @@ impl Authenticator {
         Self { is_open: Some(OpenProbe(Arc::new(is_open))), ..self }
     }
 
+    /// Admits only the roles `names`, with `password`, unless there is a roles file. They have the
+    /// rights that they would have on a server without passwords.
+    ///
+    /// # Errors
+    /// Returns [`RolesError::NoRandomness`].
+    pub fn with_temporary_password(
+        self,
+        names: &[String],
+        password: &str,
+    ) -> Result<Self, RolesError> {
+        let (password, limits) = (Verifier::from_password(password)?, Limits::default());
+        let role = RoleEntry { password, key: None, user: None, limits, read_all: false };
+        let mut file = RoleFile::new()?;
+        file.roles.extend(names.iter().map(|name| (name.clone(), role.clone())));
+        Ok(Self { temporary: Some(Arc::new(file)), ..self })
+    }
+
+    fn asks_for_password(&self) -> bool {
+        self.roles.is_some() || self.temporary.is_some()
+    }
+
     async fn check_open(&self) -> Result<(), Refusal> {
-        let Some(probe) = self.is_open.clone().filter(|_| self.roles.is_none()) else {
+        let Some(probe) = self.is_open.clone().filter(|_| !self.asks_for_password()) else {
             return Ok(());
         };
         let is_open = tokio::task::spawn_blocking(move || (probe.0)()).await.ok().flatten();
@@ -261,7 +294,7 @@ impl Authenticator {
         self.operators.contains(&user)
     }
 
-    /// Returns whether logins require a password.
+    /// Returns whether there is a roles file.
     #[must_use]
     pub fn has_passwords(&self) -> bool {
         self.roles.is_some()
@@ -429,20 +462,21 @@ impl Authenticator {
             );
             return Err(Refusal::new("58030", message));
         }
-        if let Some(roles) = &self.roles {
-            let roles = roles.current().map_err(|error| {
-                tracing::error!(%error, "cannot read the roles file: all SQL logins are refused");
-                Refusal::new("58030", "the SQL server cannot read its roles file")
-            })?;
-            match self.password(client, binding, &roles).await {
+        let stored = self.roles.as_ref().map(RoleCache::current).transpose().map_err(|error| {
+            tracing::error!(%error, "cannot read the roles file: all SQL logins are refused");
+            Refusal::new("58030", "the SQL server cannot read its roles file")
+        })?;
+        if let Some(roles) = stored.as_ref().or(self.temporary.as_ref()) {
+            match self.password(client, binding, roles).await {
                 Ok(()) => {
-                    client.verifier = roles.roles.get(&client.name).map(|it| it.password.id())
+                    let role = stored.as_ref().and_then(|it| it.roles.get(&client.name));
+                    client.verifier = role.map(|it| it.password.id());
                 }
                 Err(LoginFailure::Disconnected) => return Ok(false),
                 Err(LoginFailure::Refused(refusal)) => return Err(refusal),
             }
         }
-        let how = match (client.is_encrypted, self.roles.is_some()) {
+        let how = match (client.is_encrypted, self.asks_for_password()) {
             (true, true) => "password, TLS",
             (false, true) => "password",
             (true, false) => "TLS",

@@ -16,6 +16,7 @@ pub mod handshake;
 pub mod incoming;
 pub mod message;
 pub mod outgoing;
+pub mod removal;
 pub mod roles;
 mod throttle;
 pub mod tls;

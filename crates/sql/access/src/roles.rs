@@ -162,9 +162,9 @@ pub struct RoleFile {
     mock_auth_nonce: String,
     /// The roles by name.
     pub roles: BTreeMap<String, RoleEntry>,
-    /// The ids of the verifiers that were removed or replaced.
+    /// The ids of the verifiers that were removed or replaced, and the marks of [`Self::add`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    revoked: BTreeSet<String>,
+    pub(crate) revoked: BTreeSet<String>,
 }
 
 fn revoked_path(roles: &Path) -> PathBuf {

@@ -68,7 +68,7 @@ impl Workload {
     /// Returns the plan of a ledger on which a workload can run. The operator's key is public.
     pub fn genesis_plan(name: &str) -> CliResult<GenesisPlan> {
         let access = Access::Single(account::operator_key()?.public());
-        let mut plan = GenesisPlan::new(name, vec![(OPERATOR.to_owned(), access)])?;
+        let mut plan = GenesisPlan::development(name, vec![(OPERATOR.to_owned(), access)])?;
         plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
         plan.tokens = vsm_and_jpy(OPERATOR);
         Ok(plan)

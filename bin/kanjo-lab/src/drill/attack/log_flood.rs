@@ -3,9 +3,8 @@
 use super::fixture::Fixture;
 use super::http::{AttackRequest, RawConnection, get, hammer};
 use super::traffic::AttackFn;
-use crate::bench::node;
+use kanjo_cli_kit::connect::admin_client;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_client::Client;
 use std::net::SocketAddr;
 
 /// Requests that are sent however short the run is.
@@ -20,7 +19,7 @@ pub fn sign_ins(_: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
     if !super::logins::kanjo(dir.path(), &["init", "bank", "--no-passphrase"])? {
         return Err(CliError::new("start", "cannot create a ledger"));
     }
-    let node = node::start(&dir.path().join("bank"), &["--passkeys"])?;
+    let node = super::logins::start(dir.path(), &["--passkeys"])?;
     let url = node.api()?.to_owned();
     let address = url.trim_start_matches("http://").parse::<SocketAddr>();
     let address = address.map_err(|error| CliError::new("address", error))?;
@@ -33,7 +32,8 @@ pub fn sign_ins(_: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
         let mut connection = RawConnection::new(address);
         let responses = (0..REQUESTS_MIN).flat_map(|_| connection.send(&request).labels());
         responses.for_each(|response| tally.count(SENT, response));
-        let is_raised = Client::new(&url)?.alerts()?.iter().any(|it| it.reason == "unverified");
+        let alerts = admin_client(&dir.path().join("bank"))?.alerts()?;
+        let is_raised = alerts.iter().any(|it| it.reason == "unverified");
         tally.require(is_raised, "the flood raised no alert");
         let log = std::fs::metadata(dir.path().join("bank/auth/access.log"));
         let bytes = log.map_or(0, |log| log.len());

@@ -47,6 +47,12 @@ pub fn kanjo(dir: &Path, args: &[&str]) -> CliResult<bool> {
     Ok(output.status.success())
 }
 
+/// Starts the node of the ledger `bank` in `dir`, with the home directory that [`kanjo`] uses.
+pub fn start(dir: &Path, args: &[&str]) -> CliResult<kanjo_cli_kit::process::Process> {
+    let home = format!("--home={}", dir.join("home").display());
+    node::start(&dir.join("bank"), &[args, &[home.as_str()]].concat())
+}
+
 /// Starts a node whose SQL server has one role with a password. The attack takes many connections
 /// up to the last step of the login, and only then guesses on all of them.
 pub fn sql_passwords(_: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
@@ -58,7 +64,7 @@ pub fn sql_passwords(_: &Fixture) -> CliResult<Box<AttackFn<'_>>> {
     if !kanjo(dir.path(), &["init", "bank", "--no-passphrase"])? || !kanjo(dir.path(), &add)? {
         return Err(CliError::new("sql", "cannot create a ledger with an SQL role"));
     }
-    let node = node::start(&dir.path().join("bank"), &["--sql", "127.0.0.1:0"])?;
+    let node = start(dir.path(), &["--sql", "127.0.0.1:0"])?;
     let address = node.sql().and_then(|url| url.split('/').nth(2)?.parse::<SocketAddr>().ok());
     let address = address.ok_or_else(|| CliError::new("sql", "the node does not serve SQL"))?;
     // The mutex lets the attack's thread own the process, which ends when it is dropped.

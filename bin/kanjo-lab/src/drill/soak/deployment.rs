@@ -145,7 +145,7 @@ fn plan(name: &str, home: &Home) -> CliResult<GenesisPlan> {
     let user = |name: &str| -> CliResult<_> {
         Ok((name.to_owned(), Access::Single(development_key(home, name)?.public())))
     };
-    let mut plan = GenesisPlan::new(name, vec![user(OPERATOR)?])?;
+    let mut plan = GenesisPlan::development(name, vec![user(OPERATOR)?])?;
     plan.users.push(user(RELAYER)?);
     Ok(plan)
 }

@@ -103,6 +103,7 @@ fn strip_dir(dir: &Path, text: &str) -> String {
 pub fn run_node(dir: &Path, queries: &[Query]) -> CliResult<NodeRun> {
     // The drill's directories are copies, which a node would refuse before it sees any tampering.
     data::mark_original(dir).map_err(|error| CliError::file(dir, error))?;
+    kanjo_cli_operate::first_key::mark_development(dir)?;
     let log = dir.with_extension("log");
     // Only this run's messages count.
     File::create(&log).map_err(|error| CliError::file(&log, error))?;

@@ -95,7 +95,8 @@ impl TestLedger {
     /// Creates the ledger under `scratch` with the given number of payments.
     pub fn create(scratch: &Path, payments: u64) -> CliResult<Self> {
         let access = Access::Single(key(0)?.public());
-        let mut plan = GenesisPlan::new("Tamper drill", vec![(OPERATOR.to_owned(), access)])?;
+        let mut plan =
+            GenesisPlan::development("Tamper drill", vec![(OPERATOR.to_owned(), access)])?;
         plan.quotas.log_bytes = kanjo_types::quota::QUOTA_MAX;
         plan.tokens = vsm_and_jpy(OPERATOR);
         if let Some(jpy) = plan.tokens.last_mut() {

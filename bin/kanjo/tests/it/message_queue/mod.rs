@@ -70,7 +70,8 @@ impl<B: TestBroker> Rig<B> {
 
     fn metrics(&self, name: &str) -> [u64; 3] {
         [0, 1, 2].map(|at| {
-            let response = ureq::get(format!("{}/metrics", self.harness.apis[at])).call();
+            let request = ureq::get(format!("{}/metrics", self.harness.apis[at]));
+            let response = request.header("authorization", self.harness.authorization()).call();
             let text = response.unwrap().body_mut().read_to_string().unwrap();
             let prefix = format!("kanjo_broker_{name} ");
             text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()

@@ -84,6 +84,10 @@ fn no_payment_fails_during_the_upgrade_from_the_first_release() {
         manifest > new/kanjo/MANIFEST
         $SIGN new $($KANJO --version | cut -d ' ' -f 2)");
     let alice = site.start(&NAMES);
+    // The release has made an open cluster, which this build would close. So it first gets a key.
+    site.sh("old/kanjo/bin/kanjo api-key create staff --data data --out staff.key \
+        --scope submit,read-all,monitor,administer");
+    site.harness.api_key_file = Some(site.path("staff.key").into());
     let harness = &site.harness;
     released(&site, &["proof", "wallet", "alice", "--out", "before.proof"]);
     let load = Load::new(harness, &harness.apis.join(","), &alice).with_batch(1);

@@ -67,7 +67,7 @@ impl Server {
         }
         let request = headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
-        let pass = self.gate.admit(&mut parts, &Peer::new(LOCAL, LOCAL, None))?;
+        let pass = self.gate.admit(&mut parts, &Peer::new(LOCAL, (LOCAL, 8480).into(), None))?;
         assert!(!parts.headers.contains_key("authorization"), "a handler could pass the key on");
         Ok((parts.extensions.remove().unwrap(), pass))
     }

@@ -280,7 +280,7 @@ async fn accept(
     let timeout = Duration::from_secs(connection.limiter.limits.write_timeout_s as u64);
     let stream = WriteTimeout::new(stream, timeout);
     let Some(tls) = tls else {
-        let peer = Peer::new(from.ip(), local.ip(), None);
+        let peer = Peer::new(from.ip(), local, None);
         return serve(stream, from, connection, peer, router, stopped).await;
     };
     let handshake = tokio::select! {
@@ -290,7 +290,7 @@ async fn accept(
     match handshake.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(stream) => {
             let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            let peer = Peer::new(from.ip(), local.ip(), certificate.map(AsRef::as_ref));
+            let peer = Peer::new(from.ip(), local, certificate.map(AsRef::as_ref));
             serve(stream, from, connection, peer, router, stopped).await;
         }
         Err(error) => tracing::debug!(%from, %error, "the TLS handshake failed"),

@@ -17,7 +17,7 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use kanjo_auth::session::{SIGN_IN_PATH, SIGN_UP_PATH};
 use kanjo_auth::{
-    Denial, Gate, ON_BEHALF_OF_HEADER, Pass, Peer, Principal, SERVICE_HEADER, routes,
+    Denial, Gate, ON_BEHALF_OF_HEADER, Pass, Peer, Principal, SERVICE_HEADER, challenge, routes,
 };
 use kanjo_types::outcome::Refusal;
 use std::sync::Arc;
@@ -75,8 +75,9 @@ pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
     let opens_stream = demultiplexer.map(|it| parts.extensions.insert(it)).is_some();
     let upgrade = Upgrade::offer(&guard, &mut parts);
     // The accept loop adds the peer to every request.
-    let peer = parts.extensions.remove::<Peer>().ok_or(Denial::NoCredential);
-    let pass = match peer.and_then(|peer| guard.gate.admit(&mut parts, &peer)) {
+    let peer = parts.extensions.remove::<Peer>();
+    let admit = |peer| guard.gate.admit(&mut parts, &peer);
+    let pass = match peer.ok_or(Denial::NoCredential).and_then(admit) {
         Ok(pass) if pass.is_administrative() => record_intent(pass).await,
         other => other,
     };
@@ -90,7 +91,11 @@ pub(crate) async fn guard(guard: Arc<Guard>, request: Request) -> Response {
         Ok(pass) => pass,
         Err(denial) => return Box::pin(guard.deny(parts, denial)).await,
     };
-    let response = enforce(Request::from_parts(parts, body), &guard.handlers).await;
+    let proof = peer.and_then(|peer| guard.gate.respond_to_challenge(&parts, &peer));
+    let mut response = enforce(Request::from_parts(parts, body), &guard.handlers).await;
+    if let Some(proof) = proof {
+        response.headers_mut().insert(challenge::HEADER, proof);
+    }
     record(&mut pass, &response);
     if let Some(cell) = upgrade {
         cell.get_or_init(|| pass);

@@ -59,7 +59,7 @@ pub fn run(ctx: &Context, args: &DemoArgs) -> CliResult {
     })?;
     remove_on_interrupt(directory.path().to_path_buf());
     let operator = scenario::operator()?;
-    let mut plan = GenesisPlan::new(
+    let mut plan = GenesisPlan::development(
         "Kanjo demo",
         vec![("operator".to_owned(), Access::Single(operator.public()))],
     )?;

@@ -170,6 +170,7 @@ impl ServeArgs {
     ) -> CliResult<Sql> {
         (sql.data, sql.accepts_writes) = (data.to_owned(), self.sql_writes);
         sql.requires_passwords = roles.is_some();
+        sql.secrets = Some(ctx.home.secrets());
         sql.tls = self.sql_tls_cert.clone().zip(self.sql_tls_key.clone());
         sql.limits = self.limits.clone();
         for (name, role) in roles.iter().flat_map(|roles| &roles.roles) {

@@ -42,6 +42,8 @@ pub struct WorkerConfig {
     /// Whether login roles existed when the listen address was checked. If they are gone after a
     /// restart, the process must not serve without passwords.
     pub requires_passwords: bool,
+    /// The only login that is accepted, if the ledger is closed and there are no login roles.
+    pub login: Option<crate::secrets::SqlLogin>,
     /// Whether logins may write.
     pub accepts_writes: bool,
     /// Paths of the TLS certificate chain and of its private key.

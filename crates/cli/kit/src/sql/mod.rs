@@ -18,9 +18,10 @@ pub use args::{ClusterServeArgs, DevServeArgs, KeyArg, KeyArgError, PORT_DEFAULT
 use crate::context::Context;
 use crate::error::{CliError, CliResult};
 use crate::external::Binary;
-use crate::home::Home;
+use crate::home::{Home, OPERATOR};
+use crate::secrets::{Secrets, SqlLogin, SqlLoginFile};
 use control::{LimitArgs, WorkerConfig, WorkerRole};
-use kanjo_auth::{AuthDir, LocalApi, PlannerAddress};
+use kanjo_auth::{ApiKey, AuthDir, LocalApi, PlannerAddress};
 use kanjo_client::{Client, ClientAuth, ClientError, Limits};
 use kanjo_custody::KeySource;
 use kanjo_types::{ChainId, UserId};
@@ -39,16 +40,18 @@ pub fn access_path(data: &Path) -> PathBuf {
 /// # Errors
 /// Fails if the URL or a certificate is unusable.
 pub fn anonymous_client(url: &str, auth: &ClientAuth) -> CliResult<Client> {
-    let anonymous = ClientAuth { api_key: None, certificate: None, ..auth.clone() };
+    let anonymous =
+        ClientAuth { ca: auth.ca.clone(), pinned: auth.pinned.clone(), ..ClientAuth::default() };
     Ok(Client::with_auth(url, Limits { attempts: 2, ..Limits::default() }, &anonymous)?)
 }
 
-/// Returns whether the node's access control admits `client`, or `None` if the node is unreachable.
+/// Returns whether the node's access control admits `client`, or `None` if it does not say.
 #[must_use]
 pub fn is_served(client: &Client) -> Option<bool> {
     match client.status() {
         Ok(_) => Some(true),
-        Err(ClientError::Refused { body, .. }) => {
+        // A node that is starting, or that throttles the client, has not checked its credential.
+        Err(ClientError::Refused { status, body }) if status != 429 && body.code != "not_ready" => {
             Some(!matches!(&*body.code, "unauthenticated" | "credentials_unavailable"))
         }
         Err(_) => None,
@@ -59,6 +62,10 @@ pub fn is_served(client: &Client) -> Option<bool> {
 /// it stops the server and releases the address.
 #[derive(Default)]
 pub struct Sql {
+    /// It is dropped before the listener, so that it cannot delete the file of the next server.
+    login_file: Option<SqlLoginFile>,
+    /// The credentials of the home directory with which the server was started.
+    secrets: Option<Secrets>,
     listener: Option<TcpListener>,
     /// Whether SQL is disabled only because `kanjo-sql` has not been built.
     is_not_built: bool,
@@ -146,6 +153,17 @@ impl Sql {
         Ok(roles)
     }
 
+    /// Creates a login for this run, if the home directory has the API key of the ledger's operator
+    /// and can be written.
+    fn create_login(&mut self, address: SocketAddr, chain: ChainId) -> Option<SqlLogin> {
+        let secrets = self.secrets.as_ref().filter(|it| it.api_key_file(chain).exists())?;
+        let with_keys = self.keys.iter().map(|role| role.name.clone());
+        let roles = [OPERATOR.to_owned()].into_iter().chain(with_keys).collect();
+        let login = SqlLogin { roles, password: ApiKey::generate().ok()? };
+        self.login_file = Some(secrets.save_sql_login(address, &login).ok()?);
+        Some(login)
+    }
+
     /// Starts the SQL server for a node of this process, if SQL is enabled. The server keeps
     /// running while the node rolls back.
     ///
@@ -162,20 +180,24 @@ impl Sql {
 
     /// Starts the SQL server for the node at `url`, if SQL is enabled. Clients that connect before
     /// it has loaded the rows wait. A node that refuses anonymous clients needs SQL passwords, or
-    /// SQL would show them what it hides. Without them, a default server refuses every login and
-    /// serves only queries over HTTP.
+    /// SQL would show them what it hides. Without login roles, only the operator's home directory
+    /// gets one. Failing that, a default server refuses every login and serves only HTTP queries.
     ///
     /// # Errors
     /// Fails if `kanjo-sql` is missing, or if it cannot use the TLS files, the login roles or the
     /// audit log.
     pub fn follow(&mut self, url: &str, auth: ClientAuth, chain: ChainId) -> CliResult {
-        let Some(listener) = &self.listener else { return Ok(()) };
-        let needs_open_node = !self.requires_passwords && !self.is_default;
-        if needs_open_node && is_served(&anonymous_client(url, &auth)?) == Some(false) {
+        let Some(address) = self.address() else { return Ok(()) };
+        self.secrets.iter().for_each(|secrets| secrets.remove_sql_login(address));
+        let lacks_passwords =
+            !self.requires_passwords && is_served(&anonymous_client(url, &auth)?) == Some(false);
+        let login = if lacks_passwords { self.create_login(address, chain) } else { None };
+        if lacks_passwords && login.is_none() && !self.is_default {
             let message = "the node's API requires credentials, so SQL requires passwords";
             return Err(CliError::new("access", message)
                 .hint(format!("set one: kanjo access add ROLE --data {}", self.data.display())));
         }
+        let Some(listener) = &self.listener else { return Ok(()) };
         self.supervisor = Some(Supervisor::start(Launcher {
             binary: Binary::Sql.path()?,
             listener: listener.try_clone().map_err(|error| CliError::new("sql", error))?,
@@ -186,6 +208,7 @@ impl Sql {
                 access: access_path(&self.data),
                 rows: self.data.join("sql-rows"),
                 requires_passwords: self.requires_passwords,
+                login,
                 accepts_writes: self.accepts_writes,
                 tls: self.tls.clone(),
                 roles: self.roles(chain)?,

@@ -2,10 +2,11 @@
 //! the cluster uses TLS, a certificate. Also the same for the members of a new cluster.
 
 use crate::api_key::node_dirs;
+use crate::first_key;
 use clap::Args;
 use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
-use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scope, Scopes};
+use kanjo_auth::{ApiKey, AuthDir, Credential, Credentials, Scopes};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::credentials::{Files, chain_of, server_dirs};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -76,14 +77,12 @@ pub fn enroll(dir: &Path, name: &str, hosts: &[String]) -> CliResult<(PathBuf, F
     let own = AuthDir::create(&data)?;
     authority.map_or(Ok(()), |authority| authority.issue(&own, hosts, CERTIFICATE_DAYS))?;
     key.write(&own.service_key())?;
+    if root.development().exists() {
+        first_key::mark_development(&data)?;
+    }
     files.write()?;
     Credentials::read(&root.credentials())?.write(&own.credentials())?;
     Ok((data, files))
-}
-
-/// Returns the file of the key that a new cluster with TLS has for its operator.
-pub fn operator_key(dir: &Path) -> PathBuf {
-    AuthDir::of(dir).path().join("operator.key")
 }
 
 /// Fails unless `dir` has the credentials of the ledger `chain`.
@@ -127,8 +126,14 @@ impl Server {
 }
 
 /// Gives each server of the new cluster in `dir` a key and the credentials of all. A cluster with
-/// TLS also gets an authority, the servers' certificates and a key for its operator.
-pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliResult {
+/// TLS also gets an authority and the servers' certificates. Its operator gets a key, unless it
+/// `is_development` and has no TLS.
+pub fn enroll_servers(
+    dir: &Path,
+    servers: &[Server],
+    genesis: &Genesis,
+    is_development: bool,
+) -> CliResult {
     let (root, mut credentials) = (AuthDir::create(dir)?, Credentials::default());
     let has_tls = servers.iter().any(|server| !server.hosts.is_empty());
     let authority = has_tls.then(|| Authority::open(&root)).transpose()?;
@@ -146,17 +151,11 @@ pub fn enroll_servers(dir: &Path, servers: &[Server], genesis: &Genesis) -> CliR
         }
         dirs.push(own);
     }
-    if has_tls {
-        credentials.add(operator_credential(dir, genesis)?)?;
+    if has_tls || !is_development {
+        credentials.add(first_key::create(dir, genesis)?)?;
+    } else {
+        first_key::mark_development(dir)?;
+        servers.iter().try_for_each(|it| first_key::mark_development(&dir.join(&it.directory)))?;
     }
     Ok(dirs.iter().try_for_each(|dir| credentials.write(&dir.credentials()))?)
-}
-
-/// Writes the API key of a new ledger's operator into `dir`, and returns its credential.
-pub(crate) fn operator_credential(dir: &Path, genesis: &Genesis) -> CliResult<Credential> {
-    let key = ApiKey::generate()?;
-    let scopes = Scopes::of(&[Scope::Submit, Scope::ReadAll, Scope::Monitor, Scope::Administer]);
-    let users = genesis.rules.operators.iter().filter_map(|it| genesis.user_id(it)).collect();
-    key.write(&operator_key(dir))?;
-    Ok(Credential { users, ..Credential::new("operator", key.fingerprint(), scopes) })
 }

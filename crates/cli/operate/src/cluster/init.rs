@@ -1,11 +1,12 @@
 //! `kanjo cluster init`: creates a cluster's genesis and each node's directory.
 
-use super::enroll::{Server, enroll_servers, operator_key, tls_host};
+use super::enroll::{Server, enroll_servers, tls_host};
 use super::quorum::{
     QuorumArgs, check_disaster_recovery, check_genesis_floor, rules_text, warn_about,
 };
 use crate::attestor::{AttestorArgs, AttestorChoice};
 use crate::error::member_error;
+use crate::first_key;
 use crate::init::{
     GenesisPlan, RuleArgs, VSM_DECIMALS, operators, save_genesis_names, vsm, wallet_with_vsm,
 };
@@ -59,7 +60,7 @@ pub struct ClusterPlan {
 }
 
 impl NodePlan {
-    /// Serves the API with TLS. The cluster then gets an authority, and requires credentials.
+    /// Serves the API with TLS. The cluster then gets an authority, and is never open.
     pub fn use_tls(&mut self) {
         self.endpoints.api = self.endpoints.api.replacen("http://", "https://", 1);
     }
@@ -145,7 +146,7 @@ impl ClusterPlan {
             .iter()
             .try_for_each(|(node_dir, new)| new.create(node_dir, &genesis))
             .map_err(member_error)?;
-        enroll_founders(dir, &self.nodes, &genesis)?;
+        enroll_founders(dir, self, &genesis)?;
         Ok(genesis)
     }
 
@@ -193,8 +194,8 @@ fn voter(certificate: NodeCertificate) -> Voter {
     PEER is the address for other nodes and API the address for clients; both default to free\n\
     loopback ports. Each node gets a directory DIR/NAME with everything that it and its sentinel\n\
     need, including secret keys. Move that directory to the node's machine. Once all nodes\n\
-    run, found the cluster with 'kanjo cluster found'. If an API is not on loopback, all get TLS:\n\
-    DIR/auth then holds the certificate authority and the operator's API key.")]
+    run, found the cluster with 'kanjo cluster found'. If an API is not on loopback, all get TLS.\n\
+    DIR/auth holds the operator's API key, and the certificate authority if there is one.")]
 pub struct InitArgs {
     /// Parent directory for the nodes' directories.
     dir: PathBuf,
@@ -204,7 +205,7 @@ pub struct InitArgs {
     /// A witness node. Can be repeated.
     #[arg(long = "witness", value_name = "NAME[=PEER,API]")]
     witnesses: Vec<String>,
-    /// Use TLS and credentials even if all APIs are on loopback.
+    /// Use TLS even if all APIs are on loopback.
     #[arg(long)]
     tls: bool,
     #[command(flatten)]
@@ -224,9 +225,9 @@ pub struct LedgerArgs {
     /// is generated if missing.
     #[arg(long = "operator", value_name = "KEY")]
     operators: Vec<String>,
-    /// Number of governors who must sign a membership change.
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    threshold: u8,
+    /// Number of governors who must sign a membership change [default: a majority].
+    #[arg(long, value_name = "N")]
+    threshold: Option<u8>,
     /// Do not encrypt a newly generated operator key. For development only.
     #[arg(long, conflicts_with = "operators")]
     no_passphrase: bool,
@@ -249,6 +250,7 @@ impl LedgerArgs {
             .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
         let operators = operators(ctx, &self.operators, self.no_passphrase)?;
         let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
+        let majority = u8::try_from(operators.len() / 2 + 1).unwrap_or(u8::MAX);
         let mut ledger = GenesisPlan::new(&self.name, operators)?;
         self.rules.apply(&mut ledger);
         ledger.tokens = vec![vsm(&first)];
@@ -257,7 +259,7 @@ impl LedgerArgs {
             ledger,
             nodes,
             measurements: if self.any_binary { Vec::new() } else { vec![own_measurement()?] },
-            threshold: self.threshold,
+            threshold: self.threshold.unwrap_or(majority),
             finality: self.quorum.finality(),
             floor: self.quorum.floor(),
             copies: self.quorum.copies,
@@ -280,6 +282,7 @@ pub fn run(ctx: &Context, args: &InitArgs) -> CliResult {
     let plan = args.ledger.plan(ctx, nodes)?;
     let genesis = plan.create(&args.dir)?;
     save_genesis_names(ctx, &genesis)?;
+    first_key::copy_to_home(ctx, &args.dir, genesis.chain_id())?;
     print_summary(ctx, &args.dir, &plan, &genesis)
 }
 
@@ -301,8 +304,9 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
     }
     let nodes: Vec<_> =
         files.iter().map(|(dir, file)| json!({ "data": dir, "member": file })).collect();
-    let (key, ca) = (operator_key(dir), kanjo_auth::AuthDir::of(dir).ca());
-    let client = key.exists().then(|| json!({ "api_key_file": key, "tls_ca": ca }));
+    let auth = kanjo_auth::AuthDir::of(dir);
+    let (key, ca) = (auth.operator_key(), Some(auth.ca()).filter(|it| it.exists()));
+    let client = json!({ "api_key_file": key, "tls_ca": ca });
     let membership = Membership::from_genesis(genesis);
     warn_about(&membership);
     let rules = membership.rules;
@@ -315,6 +319,10 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
         say!("  chain  {chain}");
         say!("  rules  {}", rules_text(membership.rules));
         say!("         protocol {}", protocol_text(membership.protocol));
+        let Cluster { governors, threshold, .. } = &genesis.cluster;
+        if governors.len() > 1 {
+            say!("         {threshold} of {} governors must sign a change", governors.len());
+        }
         if let Some(copies) = plan.copies {
             say!("  shards {copies} copies of each old block; this cannot be changed");
         }
@@ -348,8 +356,8 @@ fn print_summary(ctx: &Context, dir: &Path, plan: &ClusterPlan, genesis: &Genesi
         if ctx.home_given {
             say!("  export KANJO_HOME={}", quoted(ctx.home.directory()));
         }
-        if client.is_some() {
-            say!("  export KANJO_TLS_CA={} KANJO_API_KEY_FILE={}", quoted(&ca), quoted(&key));
+        if let Some(ca) = &ca {
+            say!("  export KANJO_TLS_CA={} KANJO_API_KEY_FILE={}", quoted(ca), quoted(&key));
         }
     })
 }
@@ -381,9 +389,10 @@ fn check_copies(plan: &ClusterPlan) -> CliResult {
 }
 
 /// Enrolls the members of the new cluster in `dir`.
-fn enroll_founders(dir: &Path, nodes: &[NodePlan], genesis: &Genesis) -> CliResult {
+fn enroll_founders(dir: &Path, plan: &ClusterPlan, genesis: &Genesis) -> CliResult {
     let server = |node: &NodePlan| Server::member(&node.name, tls_host(&node.endpoints.api));
-    enroll_servers(dir, &nodes.iter().map(server).collect::<Vec<_>>(), genesis)
+    let servers = Vec::from_iter(plan.nodes.iter().map(server));
+    enroll_servers(dir, &servers, genesis, plan.ledger.is_development)
 }
 
 #[cfg(test)]

@@ -92,6 +92,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         note(&format!("switched to the keys of {}", rotated.certificate.name));
     }
     let mut file = member::read(data).map_err(member_error)?;
+    args.close(ctx, data)?;
     let mut sql = args.sql(ctx, data)?;
     if sql.is_wanted() && file.certificate.kind == MemberKind::Witness {
         return Err(CliError::usage("a witness stores no state, so it cannot serve SQL")

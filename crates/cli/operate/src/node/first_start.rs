@@ -1,16 +1,42 @@
 //! `kanjo node --init`: creates a ledger for production on one machine, just before it starts.
+//!
+//! # Invariant
+//! Whatever only the options of this start say is on disk before the genesis is. So if it fails
+//! later, a start without them completes it.
 
 use crate::backup::ContinuousArgs;
-use crate::cluster::enroll::{operator_credential, operator_key};
+use crate::first_key;
 use crate::init::{default_plan, save_genesis_names};
 use clap::Args;
 use kanjo_auth::AuthDir;
+use kanjo_auth::files::write_private;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::credentials::Files;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
 use kanjo_cli_kit::output::text::note;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// Returns the file that lists the hosts of `--init-host`, until the Wallets Manager has them.
+fn hosts_file(data: &Path) -> PathBuf {
+    AuthDir::of(data).path().join("init-hosts")
+}
+
+/// Calls `start` with the options that give a Wallets Manager the TLS that the first start has
+/// asked for. Once that succeeds, later calls get none.
+pub(super) fn with_hosts<T>(
+    data: &Path,
+    start: impl FnOnce(&[String]) -> CliResult<T>,
+) -> CliResult<T> {
+    let file = hosts_file(data);
+    if !file.exists() {
+        return start(&[]);
+    }
+    let hosts = read_text(&file, SETTINGS_BYTES_MAX)?;
+    let started = start(&Vec::from_iter(hosts.lines().map(|host| format!("--host={host}"))))?;
+    std::fs::remove_file(&file).map_err(|error| CliError::file(&file, error))?;
+    Ok(started)
+}
 
 /// The options of a node's first start.
 #[derive(Debug, Args)]
@@ -22,7 +48,7 @@ pub(super) struct FirstStartArgs {
     /// With --init: serve TLS, with certificates for this DNS name or IP address from a new private
     /// authority. Can be repeated.
     #[arg(long = "init-host", value_name = "HOST", requires = "init")]
-    pub hosts: Vec<String>,
+    hosts: Vec<String>,
 }
 
 impl FirstStartArgs {
@@ -49,16 +75,14 @@ impl FirstStartArgs {
             let file = restore_key.display();
             note(&format!("Move {file} off this machine: nothing can be restored without it."));
         }
-        let genesis = plan.create(data)?;
-        let mut credentials = Files::open(&[data.to_owned()], &[])?;
-        credentials.add(&operator_credential(data, &genesis)?)?;
-        credentials.write()?;
         if !self.hosts.is_empty() {
-            let dir = AuthDir::of(data);
+            let dir = AuthDir::create(data)?;
             Authority::open(&dir)?.issue(&dir, &self.hosts, CERTIFICATE_DAYS)?;
+            write_private(&hosts_file(data), self.hosts.join("\n").as_bytes())?;
         }
-        save_genesis_names(ctx, &genesis)?;
-        let file = operator_key(data);
+        save_genesis_names(ctx, &plan.genesis()?)?;
+        first_key::copy_to_home(ctx, data, plan.create(data)?.chain_id())?;
+        let file = AuthDir::of(data).operator_key();
         note(&format!("Created {name}. The operator's API key is in {}.", file.display()));
         Ok(())
     }

@@ -149,7 +149,7 @@ const LISTEN_DEFAULT: &str = "127.0.0.1:8480";
 #[derive(Debug, Args)]
 pub struct ListenArgs {
     /// Listen address of the HTTP API; port 0 picks a free port. An address that other machines can
-    /// reach needs TLS and credentials: see 'kanjo tls init' and 'kanjo api-key create'.
+    /// reach needs TLS: see 'kanjo tls init'.
     #[arg(long, value_name = "ADDR", default_value = LISTEN_DEFAULT, value_parser = parse_listen)]
     pub listen: SocketAddr,
     #[command(flatten)]
@@ -206,6 +206,7 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
         return clustered::run(ctx, data, args);
     }
     args.member.refuse_for_single_node()?;
+    args.close(ctx, data)?;
     let mut sql = args.sql.listen(ctx, data)?.of_single_node();
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
@@ -215,9 +216,8 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let node = start(config, &mut sql)?;
     let follow = |node: &RunningNode| backup.iter().for_each(|backup| backup.follow(node));
     follow(&node);
-    let hosts = Vec::from_iter(args.first_start.hosts.iter().map(|it| format!("--host={it}")));
-    let wallets =
-        args.wallets.wallets.map(|_| args.wallets.start(ctx, data, &hosts, (node.url(), &web)));
+    let start_wallets = |hosts: &[String]| args.wallets.start(ctx, data, hosts, (node.url(), &web));
+    let wallets = args.wallets.wallets.map(|_| first_start::with_hosts(data, start_wallets));
     let wallets = match wallets.transpose() {
         Ok(wallets) => wallets,
         Err(error) => return Err(abandon_start(node, sql, error)),
@@ -264,6 +264,11 @@ impl NodeArgs {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Makes sure that the node admits no anonymous clients, unless it is for development.
+    fn close(&self, ctx: &Context, data: &Path) -> CliResult {
+        crate::first_key::close(ctx, data, self.listen.access.config().credentials.as_deref())
     }
 
     /// Returns whether the node should stop when standard input closes.

@@ -81,7 +81,12 @@ impl SiteArgs {
             scopes,
             hosts,
         });
-        enroll_servers(site, &Vec::from_iter(members.into_iter().chain(services)), &genesis)?;
+        enroll_servers(
+            site,
+            &Vec::from_iter(members.into_iter().chain(services)),
+            &genesis,
+            false,
+        )?;
         let ca = AuthDir::of(&site.join(monitor)).ca();
         std::fs::copy(AuthDir::of(site).ca(), &ca).map_err(|error| CliError::file(&ca, error))?;
 
