@@ -27,8 +27,8 @@ ledger:
   # Public keys of the operators, who are also the governors ('kanjo key show'). Without any, an
   # unencrypted key is generated and stored in the Secret RELEASE-site.
   operators: []
-  # Number of governors who must sign a change of the membership.
-  threshold: 1
+  # Number of governors who must sign a change of the membership. Default: a majority.
+  threshold: null
   # majority, or byzantine, which needs four members.
   finality: majority
   vsmSupply: "1000000000"

@@ -3,6 +3,11 @@
 {{ dict "app.kubernetes.io/name" "kanjo" "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .) | toJson }}
 {{- end }}
 
+{{/* The number of governors who must sign a change. Takes $. */}}
+{{- define "kanjo.threshold" -}}
+{{ .Values.ledger.threshold | default (add1 (div (len .Values.ledger.operators) 2)) }}
+{{- end }}
+
 {{/* The metadata of the object RELEASE-COMPONENT. Takes (list $ COMPONENT), and optionally more annotations. */}}
 {{- define "kanjo.metadata" -}}
 {{ $root := first . -}}
@@ -97,7 +102,7 @@ storageClassName: {{ quote . }}
 
 {{/* The values that only the first installation can apply. */}}
 {{- define "kanjo.immutable" -}}
-{{ dict "ledger" .Values.ledger "gateway.hosts" .Values.gateway.hosts "sql.hosts" .Values.sql.hosts "members.storage" .Values.members.storage "storageClass" .Values.storageClass | toJson }}
+{{ dict "ledger" (set (deepCopy .Values.ledger) "threshold" (include "kanjo.threshold" . | int)) "gateway.hosts" .Values.gateway.hosts "sql.hosts" .Values.sql.hosts "members.storage" .Values.members.storage "storageClass" .Values.storageClass | toJson }}
 {{- end }}
 
 {{/*

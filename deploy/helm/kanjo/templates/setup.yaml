@@ -55,7 +55,7 @@ spec:
             - --release={{ $.Release.Name }}
             - --members={{ .Values.members.count }}
             - {{ printf "--name=%s" .Values.ledger.name | quote }}
-            - --threshold={{ .Values.ledger.threshold }}
+            - --threshold={{ include "kanjo.threshold" $ }}
             - --finality={{ .Values.ledger.finality }}
             - --vsm-supply={{ .Values.ledger.vsmSupply }}
             {{- range .Values.ledger.operators }}

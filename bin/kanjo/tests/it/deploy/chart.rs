@@ -55,6 +55,17 @@ fn the_setup_job_gets_a_new_name_whenever_it_changes() {
 }
 
 #[test]
+fn several_operators_govern_by_majority() {
+    let keys = ["1", "2", "3"].map(|digit| format!("ed25519:{}", digit.repeat(64))).join(",");
+    let three = format!("--set ledger.operators={{{keys}}}");
+    let alone = format!("{three} --set ledger.threshold=1");
+    for (options, threshold) in [("", 1), (three.as_str(), 2), (alone.as_str(), 1)] {
+        let (_, job) = setup_job(options).unwrap();
+        assert!(job.contains(&format!("--threshold={threshold}\n")), "{job}");
+    }
+}
+
+#[test]
 fn a_restore_cannot_create_a_site() {
     for value in ["setup.enabled=false", "restore.from=s3://backups/bank"] {
         let objects = render(&format!("--set {value}"));
