@@ -2,6 +2,7 @@ import { Kanjo } from "@kanjo/sdk";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { DevNode, expect, inspect, test } from "../support";
+import { createBanks } from "../support/banks";
 import { button, signIn, switchToJapanese } from "./helpers";
 
 test("a key is created, used and revoked, and the audit log shows it @smoke", async ({ page, node }) => {
@@ -119,6 +120,16 @@ test("a customer's key opens no page that needs more, and the node refuses it to
   for (const path of ["proposals", "admin/credentials", "admin/audit"])
     expect((await page.request.get(`/v1/${path}`, { headers })).status()).toBe(403);
   expect((await page.request.post("/v1/sql/query", { headers, data: { sql: "SELECT 1" } })).status()).toBe(403);
+});
+
+test("an officer's key opens the Interbank page for its own token only", async ({ page, node }) => {
+  const bank = await createBanks(node);
+  const rights = ["--scope", "submit,read-own", "--user", bank.user];
+  const { key } = await node.cli("api-key", "create", "bank", "--data", node.data, ...rights);
+  await page.goto("/#/console/interbank");
+  await signIn(page, key);
+  await expect(page.getByRole("row", { name: "AJPY" })).toBeVisible();
+  await expect(page.getByRole("combobox", { name: "Token", exact: true }).getByRole("option")).toHaveText(["BJPY"]);
 });
 
 test("a development ledger starts again after its first API key", async () => {

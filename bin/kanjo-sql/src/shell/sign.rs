@@ -130,6 +130,10 @@ fn possible_kinds(sql: &str) -> BTreeSet<Kind> {
                 ("unbind (", Kind::Other),
                 ("charge (", Kind::Other),
                 ("recall (", Kind::Other),
+                ("insert into", Kind::Write),
+                ("merge into", Kind::Write),
+                // `SELECT … INTO` creates a table.
+                ("into", Kind::Define),
                 ("owner to", Kind::Grant),
                 ("authorization", Kind::Grant),
             ]);
@@ -216,6 +220,8 @@ mod tests {
     fn only_some_statements_define_or_grant() {
         let kinds = |sql| Vec::from_iter(possible_kinds(sql));
         assert_eq!(kinds("UPDATE t SET owner = 'grant'"), [Kind::Write]);
+        assert_eq!(kinds("WITH a AS (TABLE b) INSERT INTO t TABLE a"), [Kind::Write]);
+        assert_eq!(kinds("SELECT * INTO copy FROM t"), [Kind::Write, Kind::Define]);
         assert_eq!(kinds("DROP TABLE t"), [Kind::Write, Kind::Define]);
         assert_eq!(kinds("ALTER TABLE t OWNER TO bob"), [Kind::Write, Kind::Define, Kind::Grant]);
     }

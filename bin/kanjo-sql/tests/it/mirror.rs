@@ -139,8 +139,8 @@ fn every_payment_arrives_once_although_mirrors_and_the_database_are_killed() {
     assert_eq!((&status["height"], &status["history_from"]), (&status["ledger_height"], &json!(0)));
     let (paid, wallet) = (load.paid.load(Ordering::Relaxed), site.wallet.as_str().unwrap());
     let totals = format!(
-        "SELECT count(*), (SELECT sum(change) FROM kanjo.journal WHERE wallet = to_wallet),
-            (SELECT balance FROM kanjo.wallet_states WHERE wallet = to_wallet)
+        "SELECT count(*), (SELECT sum(change_minor) FROM kanjo.journal WHERE wallet = to_wallet),
+            (SELECT balance_minor FROM kanjo.wallet_states WHERE wallet = to_wallet)
         FROM kanjo.payment_statuses WHERE to_wallet = '{wallet}' GROUP BY to_wallet"
     );
     assert_eq!(site.query(&totals), format!("{paid}|{paid}|{paid}"));

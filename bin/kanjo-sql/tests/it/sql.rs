@@ -83,7 +83,7 @@ fn success_stdout(output: &Output) -> String {
     text(&output.stdout)
 }
 
-const BY_TOKEN: &str = "SELECT t.symbol, count(*) AS payments, sum(p.amount) AS total \
+const BY_TOKEN: &str = "SELECT t.symbol, count(*) AS payments, sum(p.amount_minor) AS total \
     FROM transfers p JOIN tokens t ON t.id = p.token \
     WHERE p.kind = 'transfer' AND p.result = 'ok' GROUP BY t.symbol ORDER BY t.symbol";
 
@@ -206,12 +206,13 @@ fn psql_queries_give_the_same_results_after_a_restart() {
     let alice = ledger.cli(&["wallet", "show", "alice"]);
     let alice = common::find(&alice, "id").and_then(Value::as_str).expect("an id").to_owned();
     let received = format!(
-        "SELECT w.owner = u.id, count(*), sum(p.amount) FROM transfers p \
+        "SELECT w.owner = u.id, count(*), sum(p.amount_minor) FROM transfers p \
          JOIN wallets w ON w.id = p.to_wallet JOIN users u ON u.id = w.owner \
          WHERE w.id = '{alice}' GROUP BY 1"
     );
     assert_eq!(ledger.psql_query(&received), "t|2|13500000");
-    let supply = "SELECT sum(balance) = (SELECT issued - redeemed FROM tokens WHERE id = 1) \
+    let supply = "SELECT sum(balance_minor) = \
+                  (SELECT issued_minor - redeemed_minor FROM tokens WHERE id = 1) \
                   FROM wallet_states WHERE token = 1";
     assert_eq!(ledger.psql_query(supply), "t");
     let all = "SELECT count(*), max(height), min(record_hash) FROM wallet_states";

@@ -212,6 +212,18 @@ fn sign_with_signs_on_the_client() {
     let grant = "GRANT SELECT ON notes TO PUBLIC";
     assert!(refused(sign(grant).arg("--yes")).contains("--allow-grants"));
     success_stdout(sign(grant).args(["--yes", "--allow-grants"]));
+    // The first of these on a built-in table also creates the relation that carries its grants.
+    for grant in [
+        "GRANT SELECT ON balances TO PUBLIC",
+        "REVOKE SELECT ON balances FROM PUBLIC",
+        "REVOKE SELECT ON transfers FROM PUBLIC",
+        "GRANT SELECT ON ALL TABLES IN SCHEMA kanjo TO PUBLIC",
+    ] {
+        let args = ["--node", &api, "sql", "--sign-with", "operator", "--yes", "-c", grant];
+        assert!(refused(&mut harness.command(&args)).contains("--allow-grants"), "{grant}");
+        success_stdout(harness.command(&args).arg("--allow-grants"));
+    }
+    success_stdout(sign("SELECT * INTO copied FROM notes").arg("--yes"));
     let wallet = |name| {
         let shown = harness.cli_at(&api, &["wallet", "show", name]);
         crate::common::find(&shown, "id").and_then(Value::as_str).expect("an id").to_owned()

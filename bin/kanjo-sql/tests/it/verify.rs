@@ -79,7 +79,8 @@ fn results_are_reported_as_proven_or_unproven() {
         ("SELECT 1 / (SELECT count(*) FROM invoices WHERE id = 2)", "(1 row)"),
         ("SELECT * FROM wallet_states", " row"),
         ("SELECT symbol, amount FROM balances", " row"),
-        ("SELECT symbol, decimals, issued FROM tokens WHERE id = 1", "(1 row)"),
+        ("SELECT kanjo.to_decimal(token, balance_minor) FROM wallet_states", " row"),
+        ("SELECT symbol, decimals, issued_minor FROM tokens WHERE id = 1", "(1 row)"),
     ] {
         let printed = verified_output(sql);
         assert!(
@@ -96,7 +97,7 @@ fn results_are_reported_as_proven_or_unproven() {
     for (sql, why) in [
         ("SELECT count(*) FROM blocks", "rows of blocks are not proven"),
         ("SELECT id, now() FROM invoices", "now does not depend on rows alone"),
-        ("SELECT balance FROM wallet_states WHERE height >= 0", "height and position"),
+        ("SELECT balance_minor FROM wallet_states WHERE height >= 0", "height and position"),
         ("SELECT id, current_date FROM invoices", "does not depend on rows alone"),
         (
             "SELECT id FROM invoices WHERE date 'today' > '2000-01-01'",

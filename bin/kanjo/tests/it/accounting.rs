@@ -190,6 +190,15 @@ fn a_checked_proof_shows_a_payment_and_nothing_that_it_does_not_prove() {
         let output = command.args(more).current_dir(fixture.dir()).output().unwrap();
         String::from_utf8(output.stdout).unwrap()
     };
+    assert!(offline(&[]).contains("paid 12.50 EUR from kjw1"));
+    let path = fixture.dir().join("tx.proof");
+    let text = std::fs::read_to_string(&path).unwrap();
+    let mut file: Value = serde_json::from_str(&text).unwrap();
+    assert_eq!(file["related"][0]["proof"]["record"]["issued_minor"], "0");
+    std::fs::write(&path, text.replace("EUR", "USD")).unwrap();
+    assert_eq!(offline(&[]), "");
+    file["related"] = json!([]);
+    std::fs::write(&path, file.to_string()).unwrap();
     assert!(offline(&[]).contains("paid 1,250 smallest units of token 3 from kjw1"));
     assert!(offline(&["--with", "eur.proof"]).contains("paid 12.50 EUR from kjw1"));
     let token = std::fs::read_to_string(fixture.dir().join("eur.proof")).unwrap();

@@ -2,6 +2,7 @@
 
 use kanjo_auth::audit::signing::TokenAmount;
 use kanjo_types::amount::ParseAmountError;
+use kanjo_types::relation::{ACL_SCHEMA, RelationChange, RelationKind};
 use kanjo_types::transaction::signing::Kind;
 use kanjo_types::{Amount, Operation, TokenId};
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,19 @@ pub type TokenLookup<'a> = &'a dyn Fn(TokenId) -> Option<(String, u8)>;
 /// Returns the kinds of the given operations.
 #[must_use]
 pub fn kinds(operations: &[Operation]) -> BTreeSet<Kind> {
-    operations.iter().flat_map(Operation::signing_kinds).collect()
+    let of = |operation: &Operation| match creates_acl(operation) {
+        true => BTreeSet::from([Kind::Grant]),
+        false => operation.signing_kinds(),
+    };
+    operations.iter().flat_map(of).collect()
+}
+
+/// Returns whether an operation creates the view that carries the grants on a built-in table. The
+/// first `GRANT` or `REVOKE` does that, and it changes who may read the table.
+fn creates_acl(operation: &Operation) -> bool {
+    let Operation::Define { change, .. } = operation else { return false };
+    matches!(&**change, RelationChange::Create { schema, kind: RelationKind::View(_), .. }
+        if schema == ACL_SCHEMA)
 }
 
 /// Returns the total that the operations move or reserve in each token.

@@ -4,6 +4,7 @@
 //! plan is executed.
 
 use crate::bound::Expr;
+use crate::suffix::Suffix;
 use kanjo_sql_types::function::Function;
 use kanjo_sql_types::{Datum, Environment, Modifier, Result, Type};
 use std::ops::Bound;
@@ -170,6 +171,8 @@ pub struct Column {
     pub not_null: bool,
     /// How a value is produced when a statement gives none.
     pub default: ColumnDefault,
+    /// What its name says of its values, if it is a built-in column.
+    pub suffix: Option<Suffix>,
 }
 
 /// The source of a column's value when a statement gives none. Expressions are SQL text.

@@ -19,4 +19,5 @@ pub mod bound;
 pub mod catalog;
 pub mod execute;
 pub mod plan;
+pub mod suffix;
 pub mod syntax;

@@ -132,7 +132,7 @@ pub(super) type Column = (&'static str, Kind, bool);
 
 /// Returns the name of a column's type in PostgreSQL.
 pub(super) fn type_name(kind: Kind) -> String {
-    kind.column("", true).ty.format(Modifier::None)
+    kind.ty().format(Modifier::None)
 }
 
 fn definitions(columns: impl IntoIterator<Item = Column>) -> String {

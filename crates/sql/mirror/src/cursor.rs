@@ -8,6 +8,7 @@
 use super::builtin::{self, Partitioning};
 use super::database::{Database, DatabaseAddress, bigint, optional, unsigned};
 use super::error::{MirrorError, Result};
+use super::migration::{self, OLDEST_FORMAT};
 use kanjo_api::timeline::Timelines;
 use kanjo_sql_server::follower::FollowError;
 use kanjo_types::{ChainId, Hash};
@@ -16,8 +17,9 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 use tokio_postgres::Row;
 
-/// The version of the mirror's tables. Increase it when their columns or records change.
-const FORMAT: i32 = 2;
+/// The version of the mirror's tables. When their columns or records change, increase it and extend
+/// the [`migration`].
+const FORMAT: i32 = 3;
 
 /// Takes the lock that `cursor.sql` looks for.
 const LOCK: &str = "SELECT pg_try_advisory_lock(1801547370, 1)";
@@ -56,6 +58,7 @@ fn parsed<T: FromStr>(row: &Row, column: &str) -> Result<T> {
 /// The row of `kanjo_mirror.cursor`.
 #[derive(Debug, Clone)]
 pub(super) struct Cursor {
+    format: i32,
     revision: i64,
     pub chain: ChainId,
     pub timeline: u64,
@@ -92,12 +95,13 @@ impl Cursor {
         let rows = database.query(query, &[])?;
         let [row] = rows.as_slice() else { return Err(MirrorError::Damaged("the cursor")) };
         let format: i32 = row.try_get("format")?;
-        if format != FORMAT {
+        if !(OLDEST_FORMAT..=FORMAT).contains(&format) {
             return Err(MirrorError::Unsuitable(format!(
                 "the database has a mirror of format {format}, and this release uses {FORMAT}"
             )));
         }
         Ok(Some(Self {
+            format,
             revision: row.try_get("revision")?,
             chain: parsed(row, "chain")?,
             timeline: unsigned(row, "timeline")?,
@@ -118,9 +122,25 @@ impl Cursor {
 
     /// Reads the cursor of a mirror that has loaded its snapshot.
     pub(super) fn loaded(database: &Database) -> Result<Self> {
-        Self::load(database)?
-            .filter(|it| it.snapshot_height.is_none())
-            .ok_or(MirrorError::NotLoaded)
+        match Self::load(database)?.filter(|it| it.snapshot_height.is_none()) {
+            Some(cursor) if cursor.format < FORMAT => Err(MirrorError::Unsuitable(
+                "an earlier release has written this database: start `kanjo mirror`, which \
+                 migrates it"
+                    .to_owned(),
+            )),
+            cursor => cursor.ok_or(MirrorError::NotLoaded),
+        }
+    }
+
+    /// Migrates the tables of an earlier release, in one transaction.
+    pub(super) fn migrate(&mut self, database: &Database) -> Result<()> {
+        if self.format == FORMAT {
+            return Ok(());
+        }
+        self.commit(database, |cursor| {
+            cursor.format = FORMAT;
+            migration::migrate(database)
+        })
     }
 
     /// Creates the mirror's own tables, for a snapshot that starts at the node's height.
@@ -180,7 +200,7 @@ impl Cursor {
         let update = "UPDATE kanjo_mirror.cursor SET revision = $1, timeline = $2, reader = $3,
                 height = $4, header_hash = $5, snapshot_page = $6, snapshot_height = $7,
                 history_from = $8, history_hash = $9, is_backfilling = $10, ledger_height = $11,
-                as_of = $12, problem = $13
+                as_of = $12, problem = $13, format = $14
             WHERE revision + 1 = $1";
         let changed = database.execute(
             update,
@@ -198,6 +218,7 @@ impl Cursor {
                 &bigint(self.ledger_height.max(self.height)),
                 &self.as_of_ms.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms)),
                 &self.problem,
+                &self.format,
             ],
         )?;
         if changed == 1 { Ok(()) } else { Err(MirrorError::Busy) }

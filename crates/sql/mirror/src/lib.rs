@@ -25,6 +25,7 @@ mod database;
 mod error;
 mod ledger;
 mod log_rows;
+mod migration;
 mod records;
 mod revisions;
 mod shape;

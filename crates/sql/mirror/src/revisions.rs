@@ -37,7 +37,7 @@ pub(super) fn apply(
             _ if row.record.version() > 1 => {}
             Record::Token(token) => {
                 let update = "UPDATE kanjo.payment_statuses SET symbol = $2,
-                        display_amount = amount * ('1e-' || $3::bigint)::numeric
+                        display_amount = amount_minor * ('1e-' || $3::bigint)::numeric
                     WHERE symbol IS NULL AND token = $1";
                 let (id, decimals) = (i64::from(token.id.0), i64::from(token.decimals));
                 database.execute(update, &[&id, &token.symbol, &decimals])?;
@@ -95,10 +95,10 @@ fn revise_statuses(database: &Database, changes: &Changes<'_>) -> Result<()> {
     let update = "UPDATE kanjo.payment_statuses p
         SET status = CASE WHEN n.status = 'paid' AND p.kind = 'capture' THEN 'captured'
                 ELSE n.status END,
-            refunded = n.refunded, reversed = n.reversed
+            refunded_minor = n.refunded, reversed_minor = n.reversed
         FROM unnest($2::text[], $3::text[], $4::text[]::numeric[], $5::text[]::numeric[])
             AS n (id, status, refunded, reversed)
         WHERE p.transaction_id = ANY($1) AND p.id = n.id
-            AND (p.refunded, p.reversed) <> (n.refunded, n.reversed)";
+            AND (p.refunded_minor, p.reversed_minor) <> (n.refunded, n.reversed)";
     database.execute(update, &[&ids, &payments, &statuses, &refunded, &reversed]).map(drop)
 }

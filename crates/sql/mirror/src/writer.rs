@@ -147,6 +147,7 @@ pub(super) fn run(
             "the mirror is already partitioned by {period}"
         )));
     }
+    cursor.migrate(database)?;
     cursor.timeline = node.timeline;
     ledger.client.require_height(cursor.height);
     let (history, status_due) = (OldBlocks::new(ledger.clone(), &|_| Ok(())), Instant::now());

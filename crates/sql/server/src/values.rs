@@ -283,7 +283,7 @@ pub(crate) fn table_schema(relation: &Relation, catalog: &Catalog) -> TableSchem
         let not_null =
             !column.is_dropped() && (column.not_null || definition.key.contains(&position));
         let default = if column.is_visible() { default } else { engine::ColumnDefault::Null };
-        engine::Column { name: column.name.clone(), ty, modifier, not_null, default }
+        engine::Column { name: column.name.clone(), ty, modifier, not_null, default, suffix: None }
     };
     let index = |(constraint, key): (&Constraint, &UniqueKey)| engine::Index {
         name: constraint.name.clone(),
@@ -321,6 +321,11 @@ pub(crate) fn table_schema(relation: &Relation, catalog: &Catalog) -> TableSchem
         indexes: unique_indexes(definition).map(index).collect(),
         ..TableSchema::default()
     }
+}
+
+/// Returns whether a column that was `then` stores the same values in the same way `now`.
+pub(crate) fn keeps_values(then: &Column, now: &Column) -> bool {
+    now.is_array == then.is_array && now.kind != BPCHAR && now.kind.includes(then.kind)
 }
 
 /// Returns whether a column is a row id, or was one until the table got a primary key.

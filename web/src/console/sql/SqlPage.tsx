@@ -16,7 +16,8 @@ import { useT } from "../messages";
 import { Editor, type EditorHandle, type Statement } from "./Editor";
 import { offsetOf, Rows, SqlFailure } from "./Result";
 
-const EXAMPLE = "SELECT symbol, name, decimals, issued - redeemed AS supply\nFROM tokens\nORDER BY id;";
+const EXAMPLE =
+  "SELECT symbol, name, kanjo.to_decimal(id, issued_minor - redeemed_minor) AS supply\nFROM tokens\nORDER BY id;";
 const COLUMNS = `SELECT CASE WHEN table_schema IN ('public', 'kanjo') THEN '' ELSE quote_ident(table_schema) || '.' END
   || quote_ident(table_name), column_name, data_type FROM information_schema.columns
   WHERE table_schema NOT IN ('pg_catalog', 'information_schema') ORDER BY 1, ordinal_position`;

@@ -205,6 +205,7 @@ fn progress(ctx: &Context, length: u64) -> ProgressBar {
 /// Returns whether the total balance still equals the amount issued.
 fn is_total_conserved(side: &Target<'_>, shape: &WorkloadConfig) -> CliResult<bool> {
     let session = Session::open(&side.config)?;
-    let sum = session.value("SELECT sum(balance) AS total FROM wallet_states WHERE token = 1")?;
+    let sum =
+        session.value("SELECT sum(balance_minor) AS total FROM wallet_states WHERE token = 1")?;
     Ok(sum == shape.sum().to_string())
 }

@@ -30,10 +30,11 @@ pub const LEDGER_SCHEMA: &str = "
     CREATE TABLE tokens (id bigint PRIMARY KEY, symbol text NOT NULL UNIQUE, decimals int NOT NULL);
     INSERT INTO tokens VALUES (1, 'VSM', 6);
     CREATE TABLE wallet_states (wallet text, token bigint REFERENCES tokens,
-        balance numeric(39, 0) NOT NULL CHECK (balance >= 0), PRIMARY KEY (wallet, token));
+        balance_minor numeric(39, 0) NOT NULL CHECK (balance_minor >= 0),
+        PRIMARY KEY (wallet, token));
     CREATE TABLE transfers (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
         time timestamptz NOT NULL DEFAULT now(), token bigint NOT NULL, from_wallet text NOT NULL,
-        to_wallet text NOT NULL, amount numeric(39, 0) NOT NULL, reference text NOT NULL);
+        to_wallet text NOT NULL, amount_minor numeric(39, 0) NOT NULL, reference text NOT NULL);
     CREATE SCHEMA kanjo;
     CREATE FUNCTION kanjo.pay(payer text, payee text, paid text, amount numeric, reference text)
     RETURNS bigint LANGUAGE plpgsql AS $$
@@ -44,11 +45,13 @@ pub const LEDGER_SCHEMA: &str = "
     BEGIN
         SELECT * INTO STRICT of FROM tokens WHERE symbol = paid;
         units := amount * 10 ^ of.decimals;
-        UPDATE wallet_states SET balance = balance - units WHERE wallet = payer AND token = of.id;
+        UPDATE wallet_states SET balance_minor = balance_minor - units
+        WHERE wallet = payer AND token = of.id;
         IF NOT FOUND THEN RAISE 'no wallet %', payer; END IF;
-        UPDATE wallet_states SET balance = balance + units WHERE wallet = payee AND token = of.id;
+        UPDATE wallet_states SET balance_minor = balance_minor + units
+        WHERE wallet = payee AND token = of.id;
         IF NOT FOUND THEN RAISE 'no wallet %', payee; END IF;
-        INSERT INTO transfers (token, from_wallet, to_wallet, amount, reference)
+        INSERT INTO transfers (token, from_wallet, to_wallet, amount_minor, reference)
         VALUES (of.id, payer, payee, units, reference) RETURNING id INTO number;
         RETURN number;
     END $$";

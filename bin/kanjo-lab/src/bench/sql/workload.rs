@@ -118,10 +118,10 @@ impl WorkKind {
                 "SELECT kanjo.pay($1, $2, 'VSM', 0.000001, 'order')",
                 "UPDATE invoices SET paid = true, ordered = $1 WHERE id = $2",
             ],
-            Self::Group => {
-                &["SELECT count(*) AS held, sum(balance) AS total, max(balance) AS most \
-                  FROM wallet_states GROUP BY token"]
-            }
+            Self::Group => &[
+                "SELECT count(*) AS held, sum(balance_minor) AS total, max(balance_minor) AS most \
+                  FROM wallet_states GROUP BY token",
+            ],
             Self::SelectAsOf => {
                 let height = side.as_of_height.unwrap_or_default();
                 return vec![format!(

@@ -241,7 +241,8 @@ fn tables(world: &World, url: &str, schema: &str) -> Result<(), Setback> {
     };
     for (TokenId(token), balances) in [(YEN, &model.yen), (DOLLAR, &model.dollars)] {
         let sql = format!(
-            "SELECT wallet, balance, reserved FROM kanjo.wallet_states WHERE token = {token}"
+            "SELECT wallet, balance_minor, reserved_minor
+             FROM kanjo.wallet_states WHERE token = {token}"
         );
         require_same(
             &format!("the balances at {url}"),
@@ -262,7 +263,7 @@ fn sql_servers(world: &World) -> CliResult<String> {
         eventually(|| {
             tables(world, &url, "public")?;
             let sql = "SET kanjo.include_retired = off;
-                SELECT id, amount FROM pending_payments WHERE status = 'open'";
+                SELECT id, amount_minor FROM pending_payments WHERE status = 'open'";
             let holds = lock(&world.model).holds.clone();
             let holds = holds.iter().map(|it| vec![it.id.to_string(), it.amount.to_string()]);
             require_same(&format!("the open holds at {url}"), query(&url, sql)?, holds)?;
@@ -322,7 +323,8 @@ fn mirror_rows(world: &World) -> CliResult<String> {
     eventually(|| tables(world, url, "ledger_public"))?;
     let rows = |sql| world.retries.run(|| query(url, sql));
     let model = lock(&world.model);
-    let sums = "SELECT wallet, sum(change) FROM kanjo.journal WHERE wallet IS NOT NULL GROUP BY 1";
+    let sums =
+        "SELECT wallet, sum(change_minor) FROM kanjo.journal WHERE wallet IS NOT NULL GROUP BY 1";
     let total = |(id, it): (&WalletId, &Balance)| {
         vec![id.to_string(), (it.spendable + it.held).to_string()]
     };
@@ -330,13 +332,13 @@ fn mirror_rows(world: &World) -> CliResult<String> {
     let totals = model.yen.wallets.iter().chain(&model.dollars.wallets).map(total);
     require_same("the sums of the journal", rows(sums)?, totals)?;
     let found = rows(
-        "SELECT external_id, amount FROM kanjo.payment_statuses
+        "SELECT external_id, amount_minor FROM kanjo.payment_statuses
          WHERE external_id LIKE 'sale-%' AND status <> 'failed'",
     )?;
     let sales = model.sales.iter().map(|(number, it)| vec![sale_number(*number), it.to_string()]);
     require_same("the sales", found, sales)?;
     let found = rows(
-        "SELECT concat_ws(' ', external_id, transaction_id, from_wallet, to_wallet, amount)
+        "SELECT concat_ws(' ', external_id, transaction_id, from_wallet, to_wallet, amount_minor)
          FROM kanjo.payment_statuses WHERE external_id LIKE 'order-%' AND status <> 'failed'",
     )?;
     let expected = model.orders.iter().map(|(order, id)| {

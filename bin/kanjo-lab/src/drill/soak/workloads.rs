@@ -316,7 +316,8 @@ fn imbalance_query(world: &World, schema: &str) -> String {
     let in_wallets = lock(&world.model).yen.supply - i128::from(FUNDS) * BANKS.len() as i128;
     let in_wallets = in_wallets + lock(&world.model).dollars.supply;
     format!(
-        "SELECT {in_wallets} - (SELECT sum(balance + reserved) FROM kanjo.wallet_states),
+        "SELECT {in_wallets}
+            - (SELECT sum(balance_minor + reserved_minor) FROM kanjo.wallet_states),
             (SELECT coalesce(sum(amount), 0) FROM {schema}.invoices)
             - (SELECT sum(total) FROM {schema}.takings)"
     )

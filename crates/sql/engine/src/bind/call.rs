@@ -11,6 +11,7 @@ use crate::bound::{
     AggregateCall, CallForm, ColumnId, Expr, ExprKind, FunctionScan, JoinKind, Node, SortKey,
 };
 use crate::catalog::QualifiedName;
+use crate::suffix::Suffix;
 use crate::syntax::ast;
 use kanjo_sql_types::cast::{self, Context};
 use kanjo_sql_types::function::{Body, Function, Param};
@@ -100,6 +101,7 @@ impl<'a> Binder<'a> {
         }
         let resolved = self.resolve_function(&call.name, args, &call.arg_names)?;
         check_clauses(call, resolved.function)?;
+        self.check_units(resolved.function, &resolved.args)?;
         match resolved.function.body {
             Body::Scalar(_) => self.scalar_call(resolved, CallForm::Function),
             Body::Set(_) => self.set_call(resolved),
@@ -225,6 +227,11 @@ impl<'a> Binder<'a> {
                     .into_iter()
                     .map(|ty| self.result_column(ty, &args, owner))
                     .collect::<Result<Vec<_>>>()?;
+                for ((name, _), id) in function.columns.iter().zip(&ids) {
+                    if let Some(info) = self.state.columns.get_mut(id.0) {
+                        info.suffix = Suffix::of(name);
+                    }
+                }
                 self.level.set_calls.push(FunctionScan {
                     function,
                     args,
@@ -258,6 +265,7 @@ impl<'a> Binder<'a> {
         self.new_column(ColumnInfo {
             owner: Some(owner),
             is_c_collated,
+            suffix: args.iter().filter(|_| ty == Type::NUMERIC).find_map(|arg| self.suffix(arg)),
             ..ColumnInfo::new(ty, Modifier::None)
         })
     }

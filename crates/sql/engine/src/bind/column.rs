@@ -4,6 +4,7 @@ use super::scope::{Clause, LevelId};
 use super::{Binder, State};
 use crate::bound::{ColumnId, Expr, ExprKind, SubqueryKind};
 use crate::catalog::TableSchema;
+use crate::suffix::Suffix;
 use kanjo_sql_types::function::Param;
 use kanjo_sql_types::{Datum, Modifier, RecordField, Result, Type};
 use std::sync::Arc;
@@ -22,6 +23,8 @@ pub(super) struct ColumnInfo {
     pub is_read: bool,
     /// Whether its collation is "C".
     pub is_c_collated: bool,
+    /// The suffix of the built-in column from which its values come unscaled.
+    pub suffix: Option<Suffix>,
     /// The fields of a record.
     pub fields: Option<Arc<[RecordField]>>,
     /// The expression that stands for it: a literal or parameter whose type is still `unknown`, or
@@ -39,6 +42,7 @@ impl ColumnInfo {
             owner: None,
             is_read: false,
             is_c_collated: false,
+            suffix: None,
             fields: None,
             substitute: None,
         }
@@ -78,6 +82,7 @@ impl Binder<'_> {
                 None
             },
             is_c_collated: self.is_c_collated(expr),
+            suffix: self.suffix(expr),
             fields: self.fields(expr),
             substitute: (expr.ty == Type::UNKNOWN).then(|| expr.clone().into()),
             ..ColumnInfo::new(expr.ty, expr.modifier)
@@ -104,6 +109,7 @@ impl Binder<'_> {
             self.new_column(ColumnInfo {
                 origin,
                 source: Some((schema.oid, position)),
+                suffix: column.suffix,
                 ..ColumnInfo::new(column.ty, column.modifier)
             })
         });

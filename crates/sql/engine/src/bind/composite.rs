@@ -3,6 +3,7 @@
 use super::coercion::array_of;
 use super::{Binder, mismatch};
 use crate::bound::{Expr, ExprKind};
+use crate::suffix::Suffix;
 use crate::syntax::ast::{self, ExprKind as Syntax};
 use kanjo_sql_types::cast::Context;
 use kanjo_sql_types::{Modifier, RecordField, Result, SqlError, Type, code};
@@ -90,10 +91,10 @@ impl<'a> Binder<'a> {
         let fields = self.fields(&record).ok_or_else(|| unknown_fields(record.ty))?;
         let Some((index, field)) = fields.iter().enumerate().find(|(_, field)| field.name == name)
         else {
-            return Err(SqlError::new(
-                code::NO_COLUMN,
-                format!("could not identify column \"{name}\" in record data type"),
-            ));
+            let message = format!("could not identify column \"{name}\" in record data type");
+            let mut error = SqlError::new(code::NO_COLUMN, message);
+            error.hint = fields.iter().find_map(|it| Suffix::of(&it.name)?.hint(&it.name, name));
+            return Err(error);
         };
         Ok(match record.kind {
             ExprKind::Row { mut values, .. } if index < values.len() => values.swap_remove(index),

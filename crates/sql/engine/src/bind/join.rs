@@ -53,15 +53,11 @@ impl<'a> Binder<'a> {
             JoinConstraint::Using { columns, alias } => (columns.clone(), alias.clone(), None),
             JoinConstraint::Natural => {
                 let names = left_columns.iter().map(|(name, _)| name.clone());
-                (
-                    names
-                        .filter(|name| right_columns.iter().any(|(other, _)| other == name))
-                        .collect(),
-                    None,
-                    None,
-                )
+                let is_common = |name: &String| right_columns.iter().any(|(it, _)| it == name);
+                (names.filter(is_common).collect(), None, None)
             }
         };
+        self.check_suffixes(&join.constraint, &names, [&left_columns, &right_columns])?;
         let (mut columns, mut tests) = (Columns::new(), Vec::new());
         for name in names {
             if columns.iter().any(|(earlier, _)| *earlier == name) {
@@ -102,6 +98,29 @@ impl<'a> Binder<'a> {
         let node =
             Node::Join { kind: join.kind, left: left.into(), right: right.into(), condition };
         Ok((node, Range { columns, ..Range::default() }))
+    }
+
+    /// Refuses a common column that one side has only with its suffix. A natural join would
+    /// otherwise just not compare it.
+    fn check_suffixes(
+        &self,
+        constraint: &JoinConstraint,
+        common: &[String],
+        [left, right]: [&Columns; 2],
+    ) -> Result<()> {
+        let is_natural = matches!(constraint, JoinConstraint::Natural);
+        for (side, other) in [(left, right), (right, left)] {
+            let implied = other.iter().map(|(name, _)| name).filter(|_| is_natural);
+            for name in common.iter().chain(implied) {
+                if let Some(hint) = self.suffix_hint(side, name)
+                    && side.iter().all(|(own, _)| own != name)
+                {
+                    let message = format!("column \"{name}\" is not on both sides of the join");
+                    return Err(SqlError::new(code::NO_COLUMN, message).hint(hint));
+                }
+            }
+        }
+        Ok(())
     }
 
     fn last_columns(&self) -> Columns {

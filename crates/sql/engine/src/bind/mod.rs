@@ -26,6 +26,7 @@ mod select;
 mod source;
 #[cfg(test)]
 mod tests;
+mod units;
 mod window;
 mod written_row;
 

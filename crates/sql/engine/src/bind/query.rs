@@ -212,7 +212,8 @@ impl<'a> Binder<'a> {
             }
             let modifier = common_modifier(ty, sides.map(|side| (side.ty, side.modifier)));
             let is_c_collated = sides.iter().any(|side| side.is_c_collated);
-            self.new_column(ColumnInfo { is_c_collated, ..ColumnInfo::new(ty, modifier) })
+            let suffix = sides.iter().find_map(|side| side.suffix);
+            self.new_column(ColumnInfo { is_c_collated, suffix, ..ColumnInfo::new(ty, modifier) })
         });
         columns.collect()
     }

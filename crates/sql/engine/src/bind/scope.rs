@@ -304,34 +304,38 @@ impl<'a> Binder<'a> {
         let Some((name, qualifier)) = parts.split_last() else {
             return Err(syntax_error("empty name"));
         };
-        let found = match qualifier {
-            [] => {
-                let in_level = |level: &Level<'_>| {
-                    find_column(level.visible().filter(|range| !range.is_joined), name).transpose()
-                };
-                self.levels().find_map(in_level).transpose()?
-            }
-            _ => find_column([self.range(qualifier)?].into_iter(), name)?,
+        let unknown = || {
+            let shown = if qualifier.is_empty() { format!("\"{name}\"") } else { parts.join(".") };
+            SqlError::new(code::NO_COLUMN, format!("column {shown} does not exist"))
         };
-        match found {
+        // `amount`, written for `amount_minor`, must not silently mean a column of an outer query.
+        let find = |ranges: Vec<&Range>| match find_column(ranges.iter().copied(), name) {
+            Ok(None) => self
+                .suffix_hint(ranges.iter().flat_map(|range| &range.columns), name)
+                .map(|hint| Err(unknown().hint(hint))),
+            found => found.transpose(),
+        };
+        let found = match qualifier {
+            [] => self
+                .levels()
+                .find_map(|level| find(level.visible().filter(|it| !it.is_joined).collect())),
+            _ => find(vec![self.range(qualifier)?]),
+        };
+        match found.transpose()? {
             Some(id) => self.read(id),
             None if self.range(parts).is_ok() => self.whole_row(parts),
             None if SYSTEM_COLUMNS.contains(&name.as_str()) => {
                 Err(SqlError::not_supported(format!("the system column {name} is not supported")))
             }
             None if qualifier.is_empty() => {
-                let mut error =
-                    SqlError::new(code::NO_COLUMN, format!("column \"{name}\" does not exist"));
+                let mut error = unknown();
                 let ranges = self.level.visible().filter(|range| !range.is_joined);
                 let known = ranges.flat_map(|range| &range.columns).take(HINTED_COLUMNS_MAX);
                 let known = known.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ");
                 error.hint = (!known.is_empty()).then(|| format!("available columns: {known}"));
                 Err(error)
             }
-            None => Err(SqlError::new(
-                code::NO_COLUMN,
-                format!("column {} does not exist", parts.join(".")),
-            )),
+            None => Err(unknown()),
         }
     }
 

@@ -186,7 +186,12 @@ impl<'a> Binder<'a> {
         let bound =
             Binder::new(self.state, view.catalog.clone(), self.env).query(&text, Unknowns::AsText);
         self.state.views.pop();
-        let mut relation = bound.map_err(|error| error.at(None))?;
+        let mut relation = bound.map_err(|error| match error.at(None) {
+            error if error.code == code::NO_COLUMN && error.context.is_none() => {
+                error.context(format!("the query of view \"{name}\""))
+            }
+            error => error,
+        })?;
         if !view.columns.is_empty() {
             relation.query.columns.truncate(view.columns.len());
             relation.names.clone_from(&view.columns);

@@ -160,6 +160,7 @@ fn printed_expressions_bind_to_the_same_tree() {
         modifier: Modifier::None,
         not_null: false,
         default: ColumnDefault::Null,
+        suffix: None,
     };
     let columns =
         vec![column("a", Type::INT4), column("select", Type::VARCHAR), column("n", Type::NUMERIC)];

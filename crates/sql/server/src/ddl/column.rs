@@ -11,7 +11,7 @@ use super::{Editor, state};
 use crate::enums;
 use crate::error::{Result, SqlError, code};
 use crate::query::catalog::Relation;
-use crate::values::{self, BPCHAR};
+use crate::values;
 use kanjo_sql_engine::bound::{ColumnId, Expr, ExprKind};
 use kanjo_sql_engine::catalog::{self, TableSchema};
 use kanjo_sql_engine::execute;
@@ -296,10 +296,7 @@ impl Editor {
             }
             ColumnDefault::None => {}
         }
-        let keeps_values = !has_enum
-            && is_array == before.is_array
-            && kind != BPCHAR
-            && kind.includes(before.kind);
+        let keeps_values = !has_enum && values::keeps_values(&before, draft.column(position)?);
         Ok(Some(conversion).filter(|expr| !(keeps_values && is_column(expr, position))))
     }
 

@@ -135,6 +135,7 @@ pub(crate) fn sequence_table(relation: &Arc<Relation>, user: Option<UserId>) -> 
         modifier: Modifier::None,
         not_null: true,
         default: ColumnDefault::Null,
+        suffix: None,
     };
     let schema = TableSchema {
         oid: oid::relation(relation.record.number),

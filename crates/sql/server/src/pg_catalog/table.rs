@@ -153,7 +153,14 @@ impl SystemTable {
                 _ => Some(constant(value.unwrap_or_default(), ty)),
             };
             let (modifier, default) = (Modifier::None, ColumnDefault::Null);
-            columns.push(Column { name: name.to_owned(), ty, modifier, not_null, default });
+            columns.push(Column {
+                name: name.to_owned(),
+                ty,
+                modifier,
+                not_null,
+                default,
+                suffix: None,
+            });
             defaults.push((name, value));
         }
         let source = rows::source(name);

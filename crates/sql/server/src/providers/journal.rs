@@ -71,12 +71,12 @@ pub const COLUMNS: &[Column] = &[
     }),
     ("token", Kind::Bigint, false, |it| Value::Bigint(it.line.posting.token.0.into())),
     ("symbol", Kind::Text, false, |it| Value::text(it.symbol)),
-    ("amount", Kind::Units, false, |it| Value::units(it.line.posting.amount)),
-    ("change", Kind::Units, false, |it| Value::Signed(it.line.change(), 0)),
-    ("balance", Kind::Units, true, |it| it.balance(0)),
-    ("reserved", Kind::Units, true, |it| it.reserved(0)),
+    ("amount_minor", Kind::Units, false, |it| Value::units(it.line.posting.amount)),
+    ("change_minor", Kind::Units, false, |it| Value::Signed(it.line.change(), 0)),
+    ("balance_minor", Kind::Units, true, |it| it.balance(0)),
+    ("reserved_minor", Kind::Units, true, |it| it.reserved(0)),
     ("is_booked", Kind::Boolean, false, |it| Value::Boolean(is_booked(&it.line.posting))),
-    ("booked", Kind::Units, true, |it| it.booked(0)),
+    ("booked_minor", Kind::Units, true, |it| it.booked(0)),
     ("display_amount", Kind::Display, false, |it| {
         Value::Display(it.line.posting.amount.0, it.decimals)
     }),

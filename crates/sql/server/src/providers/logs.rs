@@ -266,7 +266,7 @@ fn transfers() -> LogTable {
         optional("to_wallet", Kind::Text, |cell| {
             Ok(Value::option(cell.movement()?.to, Value::text))
         }),
-        column("amount", Kind::Units, |cell| Ok(Value::units(cell.movement()?.amount))),
+        column("amount_minor", Kind::Units, |cell| Ok(Value::units(cell.movement()?.amount))),
         column("reference", Kind::Text, |cell| Ok(Value::text(cell.movement()?.reference))),
         result(),
     ];
@@ -279,7 +279,7 @@ fn receipts() -> LogTable {
         height(),
         position(),
         time(),
-        column("transaction", Kind::Text, |cell| Ok(Value::text(cell.entry()?.hash))),
+        column("transaction_hash", Kind::Text, |cell| Ok(Value::text(cell.entry()?.hash))),
         result(),
         failed_operation(),
         column("rows", Kind::Bigint, |cell| Ok(Value::Bigint(cell.entry()?.rows.len() as u64))),

@@ -6,6 +6,7 @@
 
 mod access;
 pub(crate) mod cursor;
+mod decimal;
 mod evm_logs;
 pub mod journal;
 pub(crate) mod keys;
@@ -29,4 +30,8 @@ pub mod values;
 pub(crate) use names::{Named, Resolver, builtin_tables};
 pub(crate) use row_scan::{LiveRow, all_rows, find_rows, find_rows_in, read_row};
 pub(crate) use scope::Scope;
-pub(crate) use trial_balance::functions;
+
+/// Returns the functions that read the ledger's tables.
+pub(crate) fn functions() -> Vec<kanjo_sql_types::function::Function> {
+    trial_balance::functions().into_iter().chain([decimal::function()]).collect()
+}

@@ -41,9 +41,11 @@ pub(super) fn table() -> LogTable {
         }),
         column("token", Kind::Bigint, |cell| Ok(Value::Bigint(order(cell)?.token.0.into()))),
         optional("payee_token", Kind::Bigint, payee_token),
-        column("amount", Kind::Units, |cell| Ok(Value::units(order(cell)?.amount))),
-        column("max_fee", Kind::Units, |cell| Ok(Value::units(order(cell)?.max_fee))),
-        optional("fee", Kind::Units, |cell| Ok(Value::option(order(cell)?.fee, Value::units))),
+        column("amount_minor", Kind::Units, |cell| Ok(Value::units(order(cell)?.amount))),
+        column("max_fee_minor", Kind::Units, |cell| Ok(Value::units(order(cell)?.max_fee))),
+        optional("fee_minor", Kind::Units, |cell| {
+            Ok(Value::option(order(cell)?.fee, Value::units))
+        }),
         column("reference", Kind::Text, |cell| Ok(Value::Text(order(cell)?.reference))),
         column("goods", Kind::Text, |cell| Ok(Value::json(&order(cell)?.goods))),
     ];

@@ -171,13 +171,13 @@ pub const COLUMNS: &[Column] = &[
     ("payee_token", Kind::Bigint, true, |it| {
         Value::option(it.posting.to.other_token(), Value::token)
     }),
-    ("amount", Kind::Units, false, |it| Value::units(it.posting.amount)),
+    ("amount_minor", Kind::Units, false, |it| Value::units(it.posting.amount)),
     ("display_amount", Kind::Display, true, |it| {
         Value::option(it.unit, |unit| Value::Display(it.posting.amount.0, unit.1))
     }),
-    ("fee", Kind::Units, false, |it| Value::units(it.transaction.fee(it.number))),
-    ("refunded", Kind::Units, false, |it| Value::units(it.returns.refunded)),
-    ("reversed", Kind::Units, false, |it| Value::units(it.returns.reversed)),
+    ("fee_minor", Kind::Units, false, |it| Value::units(it.transaction.fee(it.number))),
+    ("refunded_minor", Kind::Units, false, |it| Value::units(it.returns.refunded)),
+    ("reversed_minor", Kind::Units, false, |it| Value::units(it.returns.reversed)),
     ("reference", Kind::Text, false, |it| Value::text(&it.posting.reference)),
     ("item", Kind::Text, true, |it| Value::option(it.posting.item, Value::text)),
     ("namespace", Kind::Text, true, |it| Value::option(it.label, |it| Value::text(it.namespace))),

@@ -149,8 +149,10 @@ fn with_links(mut columns: Vec<Column>, links_in_log: bool) -> Vec<Column> {
         column("record_hash", Kind::Text, |cell| Ok(Value::text(cell.version.hash))),
         optional("previous", Kind::Text, |cell| Ok(Value::hash(cell.record()?.previous())))
             .needs(needs),
-        optional("transaction", Kind::Text, |cell| Ok(Value::hash(cell.record()?.transaction())))
-            .needs(needs),
+        optional("transaction_hash", Kind::Text, |cell| {
+            Ok(Value::hash(cell.record()?.transaction()))
+        })
+        .needs(needs),
     ]);
     columns
 }
@@ -251,8 +253,8 @@ fn tokens() -> RowTable {
             of!(Token, token => Value::Bigint(u64::from(token.decimals))),
         ),
         column("issuer", Kind::Text, of!(Token, token => Value::text(token.issuer))),
-        column("issued", Kind::Units, of!(Token, token => Value::units(token.issued))),
-        column("redeemed", Kind::Units, of!(Token, token => Value::units(token.redeemed))),
+        column("issued_minor", Kind::Units, of!(Token, token => Value::units(token.issued))),
+        column("redeemed_minor", Kind::Units, of!(Token, token => Value::units(token.redeemed))),
         optional(
             "rules",
             Kind::Text,
@@ -278,10 +280,10 @@ fn state_keys() -> Vec<Column> {
 fn wallet_states() -> RowTable {
     let mut columns = state_keys();
     columns.extend([
-        column("balance", Kind::Units, |cell| Ok(Value::Number(cell.state()?.0))),
-        column("reserved", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.reserved))),
-        column("overdraft", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.overdraft))),
-        column("claims", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.claims))),
+        column("balance_minor", Kind::Units, |cell| Ok(Value::Number(cell.state()?.0))),
+        column("reserved_minor", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.reserved))),
+        column("overdraft_minor", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.overdraft))),
+        column("claims_minor", Kind::Units, |cell| Ok(Value::units(cell.state()?.1.claims))),
         column(
             "wallet_record",
             Kind::Text,
@@ -336,11 +338,11 @@ fn pending_payments() -> RowTable {
         ),
         column("from_wallet", Kind::Text, of!(Pending, pending => Value::text(pending.from))),
         column("to_wallet", Kind::Text, of!(Pending, pending => Value::text(pending.to))),
-        column("amount", Kind::Units, of!(Pending, pending => Value::units(pending.amount))),
-        column("fee", Kind::Units, of!(Pending, pending => Value::units(pending.fee))),
+        column("amount_minor", Kind::Units, of!(Pending, pending => Value::units(pending.amount))),
+        column("fee_minor", Kind::Units, of!(Pending, pending => Value::units(pending.fee))),
         column("status", Kind::Text, of!(Pending, pending => Value::name(&pending.status))),
         optional(
-            "posted",
+            "posted_minor",
             Kind::Units,
             of!(Pending, pending => match pending.status {
                 PendingStatus::Posted { amount } => Value::units(amount),
@@ -357,14 +359,22 @@ fn pending_payments() -> RowTable {
         column("chain", Kind::Text, of!(Pending, pending => Value::text(pending.chain))),
         column("members", Kind::Text, of!(Pending, pending => Value::json(&pending.members))),
         column("reference", Kind::Text, of!(Pending, pending => Value::text(&pending.reference))),
-        column("captured", Kind::Units, of!(Pending, pending => Value::units(pending.captured))),
         column(
-            "remaining",
+            "captured_minor",
+            Kind::Units,
+            of!(Pending, pending => Value::units(pending.captured)),
+        ),
+        column(
+            "remaining_minor",
             Kind::Units,
             of!(Pending, pending => Value::units(pending.remaining())),
         ),
-        column("tolerance", Kind::Units, of!(Pending, pending => Value::units(pending.tolerance))),
-        column("taken", Kind::Units, of!(Pending, pending => Value::units(pending.taken))),
+        column(
+            "tolerance_minor",
+            Kind::Units,
+            of!(Pending, pending => Value::units(pending.tolerance)),
+        ),
+        column("taken_minor", Kind::Units, of!(Pending, pending => Value::units(pending.taken))),
     ];
     RowTable {
         name: "pending_payments",
@@ -384,7 +394,7 @@ fn payment_requests() -> RowTable {
             of!(PaymentRequest, it => Value::option(it.from, Value::text)),
         ),
         column("to_wallet", Kind::Text, of!(PaymentRequest, it => Value::text(it.to))),
-        column("amount", Kind::Units, of!(PaymentRequest, it => Value::units(it.amount))),
+        column("amount_minor", Kind::Units, of!(PaymentRequest, it => Value::units(it.amount))),
         column("status", Kind::Text, of!(PaymentRequest, it => Value::name(&it.status))),
         optional(
             "payment_id",
@@ -427,7 +437,7 @@ fn schedules() -> RowTable {
         column("token", Kind::Bigint, of!(Schedule, order => Value::Bigint(order.token.0.into()))),
         column("from_wallet", Kind::Text, of!(Schedule, order => Value::text(order.from))),
         column("to_wallet", Kind::Text, of!(Schedule, order => Value::text(order.to))),
-        column("amount", Kind::Units, of!(Schedule, order => Value::units(order.amount))),
+        column("amount_minor", Kind::Units, of!(Schedule, order => Value::units(order.amount))),
         column("status", Kind::Text, of!(Schedule, order => Value::name(&order.status))),
         optional("first", Kind::Time, of!(Schedule, order => Value::Time(order.first_ms))),
         optional("next", Kind::Time, of!(Schedule, order => Value::Time(order.next_ms))),
@@ -554,8 +564,8 @@ fn terms() -> RowTable {
     columns.extend([
         column("approved", Kind::Boolean, of!(Terms, terms => Value::Boolean(terms.approved))),
         column("class", Kind::Bigint, of!(Terms, terms => Value::Bigint(terms.class.into()))),
-        column("credit", Kind::Units, of!(Terms, terms => Value::units(terms.credit))),
-        column("floor", Kind::Units, of!(Terms, terms => Value::units(terms.floor))),
+        column("credit_minor", Kind::Units, of!(Terms, terms => Value::units(terms.credit))),
+        column("floor_minor", Kind::Units, of!(Terms, terms => Value::units(terms.floor))),
         column("action", Kind::Text, of!(Terms, terms => Value::text(terms.action))),
     ]);
     RowTable {
@@ -652,11 +662,11 @@ fn claims() -> RowTable {
         column("token", Kind::Bigint, of!(Claim, claim => Value::Bigint(claim.token.0.into()))),
         column("debtor", Kind::Text, of!(Claim, claim => Value::text(claim.debtor))),
         column("creditor", Kind::Text, of!(Claim, claim => Value::text(claim.creditor))),
-        column("amount", Kind::Units, of!(Claim, claim => Value::units(claim.amount))),
-        column("paid", Kind::Units, of!(Claim, claim => Value::units(claim.paid))),
-        column("open", Kind::Units, of!(Claim, claim => Value::units(claim.outstanding()))),
+        column("amount_minor", Kind::Units, of!(Claim, claim => Value::units(claim.amount))),
+        column("paid_minor", Kind::Units, of!(Claim, claim => Value::units(claim.paid))),
+        column("open_minor", Kind::Units, of!(Claim, claim => Value::units(claim.outstanding()))),
         column("action", Kind::Text, of!(Claim, claim => Value::text(claim.action))),
-        column("cancelled", Kind::Units, of!(Claim, claim => Value::units(claim.cancelled))),
+        column("cancelled_minor", Kind::Units, of!(Claim, claim => Value::units(claim.cancelled))),
         optional(
             "payment_id",
             Kind::Text,
@@ -752,7 +762,7 @@ fn nettings() -> RowTable {
             of!(Netting, netting => Value::Bigint(netting.members.into())),
         ),
         column("timeouts", Kind::Text, of!(Netting, netting => Value::json(&netting.timeouts))),
-        column("held", Kind::Units, of!(Netting, netting => Value::units(netting.held))),
+        column("held_minor", Kind::Units, of!(Netting, netting => Value::units(netting.held))),
         column("round", Kind::Bigint, of!(Netting, netting => Value::Bigint(netting.round))),
         optional(
             "opened",
@@ -796,7 +806,7 @@ fn netting_accounts() -> RowTable {
             of!(NettingAccount, account => Value::text(account.member.user)),
         ),
         column(
-            "balance",
+            "balance_commitment",
             Kind::Text,
             of!(NettingAccount, account => Value::text(Hash(account.balance.0))),
         ),
@@ -832,11 +842,15 @@ fn netting_limits() -> RowTable {
             of!(NettingLimit, limit => Value::option(limit.to, Value::text)),
         ),
         optional(
-            "max_amount",
+            "max_amount_minor",
             Kind::Units,
             of!(NettingLimit, limit => Value::option(limit.max_amount, Value::units)),
         ),
-        column("remaining", Kind::Units, of!(NettingLimit, limit => Value::units(limit.remaining))),
+        column(
+            "remaining_minor",
+            Kind::Units,
+            of!(NettingLimit, limit => Value::units(limit.remaining)),
+        ),
     ];
     RowTable {
         name: "netting_limits",

@@ -42,8 +42,8 @@ const COLUMNS: &[Column] = &[
     ("category", Kind::Text, true, |it| Value::option(it.line.category.as_ref(), Value::text)),
     ("label", Kind::Text, true, |it| Value::option(it.line.label.as_ref(), Value::text)),
     ("accounts", Kind::Bigint, false, |it| Value::Bigint(it.line.accounts)),
-    ("debit", Kind::Units, false, |it| Value::Number(it.line.debit.0)),
-    ("credit", Kind::Units, false, |it| Value::Number(it.line.credit.0)),
+    ("debit_minor", Kind::Units, false, |it| Value::Number(it.line.debit.0)),
+    ("credit_minor", Kind::Units, false, |it| Value::Number(it.line.credit.0)),
     ("display_debit", Kind::Display, false, |it| Value::Display(it.line.debit.0, it.decimals)),
     ("display_credit", Kind::Display, false, |it| Value::Display(it.line.credit.0, it.decimals)),
 ];
@@ -194,7 +194,7 @@ pub(crate) fn functions() -> Vec<Function> {
         let rows = rows(call.env, scope.as_of, Some(date), &[true; COLUMNS.len()])?;
         Ok(Box::new(rows.into_iter().map(Ok)))
     }
-    let column = |(name, kind, ..): &Column| (*name, Param::Of(kind.column(name, true).ty));
+    let column = |(name, kind, ..): &Column| (*name, Param::Of(kind.ty()));
     let function = Function::new(NAME, &[Type::DATE], Type::RECORD, Body::Set(as_of_date));
     // No proof covers it, and a verifying client refuses volatile functions.
     vec![function.with_columns(&COLUMNS.iter().map(column).collect::<Vec<_>>()).volatile()]

@@ -8,6 +8,8 @@ use kanjo_types::{Amount, Hash, SignedAmount, TokenId};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
+pub use kanjo_sql_engine::suffix::Suffix;
+
 /// The number of days from [`kanjo_types::Date::MIN`] to 1970-01-01.
 const UNIX_EPOCH_DAYS: i32 = 25_567;
 
@@ -27,7 +29,7 @@ pub enum Kind {
     Boolean,
     /// `bigint`.
     Bigint,
-    /// `numeric`: an amount in smallest units.
+    /// `numeric`: an amount in smallest units. Exactly these columns have the suffix `_minor`.
     Units,
     /// `numeric`: an amount in display units, exact for every token.
     Display,
@@ -40,9 +42,10 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Describes a column of this type.
-    pub fn column(self, name: &str, nullable: bool) -> Column {
-        let ty = match self {
+    /// Returns the SQL type.
+    #[must_use]
+    pub fn ty(self) -> Type {
+        match self {
             Self::Text => Type::TEXT,
             Self::Boolean => Type::BOOL,
             Self::Bigint => Type::INT8,
@@ -50,10 +53,17 @@ impl Kind {
             Self::Time => Type::TIMESTAMPTZ,
             Self::Date => Type::DATE,
             Self::Jsonb => Type::JSONB,
-        };
+        }
+    }
+
+    /// Describes a column of this type.
+    pub(crate) fn column(self, name: &str, nullable: bool) -> Column {
+        let suffix = Suffix::of(name);
+        assert_eq!(self == Self::Units, suffix == Some(Suffix::Minor), "the unit of {name}");
         Column {
             name: name.to_owned(),
-            ty,
+            ty: self.ty(),
+            suffix,
             modifier: Modifier::None,
             not_null: !nullable,
             default: ColumnDefault::Null,

@@ -14,7 +14,7 @@ use kanjo_api::sql::{SqlQueryRequest, SqlRows};
 use kanjo_auth::policy::{Reach, Rows as _, Viewer};
 use kanjo_mvcc::{Content, Snapshot};
 use kanjo_types::record::{Record, RowKey, Table};
-use kanjo_types::relation::RelationKind;
+use kanjo_types::relation::{ACL_SCHEMA, RelationKind};
 use kanjo_types::row::RowChange;
 use kanjo_types::transaction::Operation;
 use kanjo_types::{TransactionBody, UserId};
@@ -168,6 +168,8 @@ fn check_readable(user: UserId, records: &[Record], snapshot: &Snapshot) -> Resu
         matches!(found.as_deref(), Some(Record::Relation(it)) if matches!(it.kind, RelationKind::Sequence(_)))
     };
     let is_readable = |record: &Record| match record {
+        // Only operators change the grants on a built-in table, whichever of them made the first.
+        Record::Relation(relation) if relation.schema == ACL_SCHEMA => true,
         Record::Relation(relation) if is_sequence(relation.number) => true,
         Record::Row(row) if is_sequence(row.relation) => true,
         _ => viewer.may_read(&rows, record),

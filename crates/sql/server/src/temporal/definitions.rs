@@ -4,11 +4,11 @@
 //! - A version is shown with the columns that its table had when the version took effect. It never
 //!   has a value that its author did not write, such as the default of a column that was added
 //!   later.
-//! - The table's own versions are read only as far back as the rows that are shown.
+//! - A scan reads the table's own versions only as far back as the rows that it shows.
 
 use crate::error::{Result, SqlError, SqlResultExt as _};
 use crate::providers::Scope;
-use crate::values::{sql_type, to_datum, value_text};
+use crate::values::{keeps_values, sql_type, to_datum, value_text};
 use kanjo_api::history::VersionLink;
 use kanjo_sql_types::{Datum, Environment, FixedEnvironment, Json, io};
 use kanjo_types::RelationId;
@@ -21,6 +21,7 @@ use std::sync::Arc;
 /// What one version of a table's record says about its rows.
 struct Revision {
     at: Location,
+    version: u64,
     /// The tag of its open lease.
     lease: Option<u64>,
     definition: Arc<Definition>,
@@ -55,9 +56,57 @@ impl Definitions {
         let definition = same.map_or_else(|| Arc::new(own.clone()), |it| it.definition.clone());
         self.revisions.push(Revision {
             at,
+            version: record.links.version,
             lease: record.open_lease().map(|it| it.tag),
             definition,
         });
+    }
+
+    /// Reads the revisions down to the one that was in effect at `at`, or to a pruned block.
+    fn read_back_to(&mut self, at: Location, scope: &Scope, env: &dyn Environment) -> Result<()> {
+        while self.revisions.last().is_some_and(|it| it.at > at)
+            && let Some(link) = self.earlier.take()
+            && !scope.storage.past.is_pruned(link.at.height, env)?
+        {
+            let version = scope.storage.past.version(link, env)?;
+            if let Record::Relation(record) = &version.view.record
+                && self.revisions.last().is_some_and(|it| it.at != link.at)
+            {
+                self.push(link.at, record);
+            }
+            self.earlier = version.previous;
+        }
+        Ok(())
+    }
+
+    /// Returns the first and last height, up to `newest`, at which rows may have been stored under
+    /// other keys than those that `now` derives from their values.
+    pub(super) fn former_key_heights(
+        mut self,
+        now: &Definition,
+        newest: u64,
+        scope: &Scope,
+        env: &dyn Environment,
+    ) -> Result<Option<(u64, u64)>> {
+        self.read_back_to(Location::default(), scope, env)?;
+        let keeps_column = |then: &Definition, at: u16| {
+            then.column(at).zip(now.column(at)).is_some_and(|(then, now)| {
+                (then.kind, then.is_array) == (now.kind, now.is_array) || keeps_values(then, now)
+            })
+        };
+        let keeps_key = |then: &Definition| {
+            then.key == now.key && now.key.iter().all(|at| keeps_column(then, *at))
+        };
+        // Without the table's first version, its rows can be in any block.
+        let created = self.revisions.last().filter(|it| it.version == 1);
+        let (first, mut last) = (created.map_or(0, |it| it.at.height), newest);
+        for revision in self.revisions.iter().filter(|it| it.at.height <= newest) {
+            if !keeps_key(&revision.definition) {
+                return Ok(Some((first, last)));
+            }
+            last = revision.at.height;
+        }
+        Ok(None)
     }
 
     /// Returns the definition of a row version that was written at `at`, and took effect.
@@ -71,18 +120,7 @@ impl Definitions {
         scope: &Scope,
         env: &dyn Environment,
     ) -> Result<Arc<Definition>> {
-        while self.revisions.last().is_some_and(|it| it.at > at)
-            && let Some(link) = self.earlier.take()
-            && !scope.storage.past.is_pruned(link.at.height, env)?
-        {
-            let version = scope.storage.past.version(link, env)?;
-            if let Record::Relation(record) = &version.view.record
-                && self.revisions.last().is_some_and(|it| it.at != link.at)
-            {
-                self.push(link.at, record);
-            }
-            self.earlier = version.previous;
-        }
+        self.read_back_to(at, scope, env)?;
         let later = self.revisions.partition_point(|it| it.at > at);
         let mut onwards = self.revisions.iter().take(later + 1).rev();
         // A staged version takes effect with the definition that its lease publishes.

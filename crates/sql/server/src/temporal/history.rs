@@ -1,7 +1,8 @@
 //! The schema `kanjo_history`, which has a table of all row versions for each table.
 //!
 //! If a scan selects few keys, their version chains are followed back from the newest version.
-//! Otherwise the block log is scanned once over the requested heights.
+//! Otherwise the block log is scanned once over the requested heights. A change of a table's key
+//! ends all its chains, so the blocks up to that change are scanned in either case.
 
 use super::RetiredScan;
 use super::definitions::Definitions;
@@ -27,9 +28,10 @@ use kanjo_sql_engine::catalog::{
 };
 use kanjo_sql_types::{Environment, Type};
 use kanjo_types::record::Table;
+use kanjo_types::row::relation_bounds;
 use kanjo_types::stored::{Block, Location};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The name of the schema.
 pub(crate) const HISTORY_SCHEMA: &str = "kanjo_history";
@@ -46,6 +48,17 @@ pub(crate) struct HistoryTable {
     schema: TableSchema,
     added: Vec<&'static MetaColumn>,
     as_of: Option<u64>,
+    /// Computed by the first search by key.
+    former_keys: OnceLock<Option<FormerKeys>>,
+}
+
+/// The versions that a user table stored before its key last changed.
+#[derive(Clone, Copy)]
+struct FormerKeys {
+    /// Their first and last height.
+    heights: (u64, u64),
+    /// All row keys of the table.
+    keys: Range,
 }
 
 enum Base {
@@ -115,7 +128,21 @@ impl HistoryTable {
             schema: TableSchema { oid, schema: HISTORY_SCHEMA.to_owned(), indexes, ..schema },
             added,
             as_of,
+            former_keys: OnceLock::new(),
         }
+    }
+
+    /// Returns the versions that a search by key would miss, if there can be any.
+    fn former_keys(&self, scope: &Scope, env: &dyn Environment) -> Result<Option<FormerKeys>> {
+        let Base::User(relation) = &self.base else { return Ok(None) };
+        if let Some(known) = self.former_keys.get() {
+            return Ok(*known);
+        }
+        let (number, newest) = (relation.record.number, self.as_of.unwrap_or(u64::MAX));
+        let definitions = Definitions::new(number, scope)?;
+        let heights = definitions.former_key_heights(relation.table()?, newest, scope, env)?;
+        let found = heights.map(|heights| FormerKeys { heights, keys: relation_bounds(number) });
+        Ok(*self.former_keys.get_or_init(|| found))
     }
 }
 
@@ -170,18 +197,37 @@ impl catalog::Table for HistoryTable {
             }
         };
         let newest = self.as_of.unwrap_or_else(|| scope.snapshot.height());
-        let mut walk =
-            if ranges_of(BY_KEY).is_some() { chains(&scope, table, &ranges, env)? } else { None };
-        let mut blocks = BlockScan::new(heights(ranges_of(BY_HEIGHT), newest), false);
+        let (mut walk, former) = match ranges_of(BY_KEY) {
+            Some(_) => (chains(&scope, table, &ranges, env)?, self.former_keys(&scope, env)?),
+            None => (None, None),
+        };
+        let scanned = match walk {
+            Some(_) => {
+                former.map(|it| (it.heights.0, it.heights.1.min(newest))).into_iter().collect()
+            }
+            None => heights(ranges_of(BY_HEIGHT), newest),
+        };
+        let mut blocks = BlockScan::new(scanned, false);
+        let former_in =
+            move |block: &Block| former.filter(|it| block.header.height <= it.heights.1);
         let mut reader = Reader {
             scope: Arc::clone(&scope),
             base,
             added: self.added.clone(),
             is_read: added.to_vec(),
         };
-        let fill = move |env: &dyn Environment| match &mut walk {
-            Some(walk) => step(walk, &scope, newest, env),
-            None => Ok(blocks.next(&scope, env)?.map(|block| written(&block, table, &ranges))),
+        let fill = move |env: &dyn Environment| {
+            if let Some(chains) = &mut walk
+                && let Some(mut found) = step(chains, &scope, newest, env)?
+            {
+                found.retain(|it| former_in(&it.block).is_none());
+                return Ok(Some(found));
+            }
+            walk = None;
+            Ok(blocks.next(&scope, env)?.map(|block| match former_in(&block) {
+                Some(former) => written(&block, table, &[former.keys]),
+                None => written(&block, table, &ranges),
+            }))
         };
         Ok(batched(fill, move |version, env| reader.row(&version, env)))
     }

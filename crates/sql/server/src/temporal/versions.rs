@@ -68,7 +68,7 @@ pub(super) const META_COLUMNS: &[MetaColumn] = &[
     meta_column("previous", Kind::Text, true, |logged| {
         Ok(Value::hash(logged.row.record.previous()))
     }),
-    meta_column("transaction", Kind::Text, true, |logged| {
+    meta_column("transaction_hash", Kind::Text, true, |logged| {
         Ok(Value::hash(logged.row.record.transaction()))
     }),
 ];

@@ -204,7 +204,7 @@ impl History {
             let (account, accounts) = (it.account.name(), it.accounts);
             format!("{account}|{category}|{label}|{accounts}|{}|{}", it.debit, it.credit)
         });
-        let columns = "account, category, label, accounts, debit, credit";
+        let columns = "account, category, label, accounts, debit_minor, credit_minor";
         let found =
             lines(sql, &format!("SELECT {columns} FROM {relation} WHERE symbol = 'GBP'")).await;
         assert_eq!(found, served.collect::<Vec<_>>(), "{query:?}");
@@ -283,26 +283,29 @@ async fn the_journal_reconciles_with_every_wallet_by_every_access_path() {
     );
     let scheduled = "SELECT external_id FROM payment_statuses WHERE kind = 'schedule'";
     assert_eq!(one(&sql, scheduled).await, "rent-1");
-    let states =
-        "SELECT wallet, token, balance - overdraft, reserved FROM wallet_states ORDER BY 1, 2";
-    let sums = "SELECT wallet, token, sum(change) FILTER (WHERE account = 'balance'),
-            coalesce(sum(change) FILTER (WHERE account = 'reserved'), 0)
+    let states = "SELECT wallet, token, balance_minor - overdraft_minor, reserved_minor
+        FROM wallet_states ORDER BY 1, 2";
+    let sums = "SELECT wallet, token, sum(change_minor) FILTER (WHERE account = 'balance'),
+            coalesce(sum(change_minor) FILTER (WHERE account = 'reserved'), 0)
         FROM journal WHERE wallet IS NOT NULL GROUP BY 1, 2 ORDER BY 1, 2";
-    let last = "SELECT DISTINCT ON (wallet, token) wallet, token, balance, reserved FROM journal
+    let last = "SELECT DISTINCT ON (wallet, token) wallet, token, balance_minor, reserved_minor
+        FROM journal
         WHERE wallet IS NOT NULL ORDER BY 1, 2, height DESC, position DESC, posting DESC, direction";
     let expected = lines(&sql, states).await;
     assert_eq!(
         (expected.len(), &lines(&sql, sums).await, &lines(&sql, last).await),
         (6, &expected, &expected)
     );
-    let misbooked = "SELECT 1 FROM (SELECT booked, sum(CASE WHEN is_booked THEN change ELSE 0 END)
+    let misbooked =
+        "SELECT 1 FROM (SELECT booked_minor, sum(CASE WHEN is_booked THEN change_minor ELSE 0 END)
             OVER (PARTITION BY wallet, token
                 ORDER BY height, position, posting, direction DESC) AS total
-        FROM journal WHERE wallet IS NOT NULL) j WHERE booked <> total
+        FROM journal WHERE wallet IS NOT NULL) j WHERE booked_minor <> total
         UNION ALL SELECT 2 FROM journal WHERE is_booked = (kind IN ('hold', 'release'))
         UNION ALL SELECT 3 FROM balances WHERE booked <> amount + reserved - overdraft";
     assert_eq!(lines(&sql, misbooked).await, [""; 0]);
-    let unbalanced = "SELECT 1 FROM journal GROUP BY transaction_id, token HAVING sum(change) <> 0";
+    let unbalanced =
+        "SELECT 1 FROM journal GROUP BY transaction_id, token HAVING sum(change_minor) <> 0";
     assert_eq!(lines(&sql, unbalanced).await, [""; 0]);
 
     let bundle = one(&sql, "SELECT min(transaction_id) FROM journal WHERE kind = 'bundle'").await;
@@ -382,11 +385,13 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
             format!("-2.50|97.50|{to}|order-1|food|\"7\"|t"),
         ),
         (
-            format!("SELECT sum(amount), count(metadata) FROM journal WHERE refunded_payment = '{payment}' AND direction = 'credit'"),
+            format!("SELECT sum(amount_minor), count(metadata)
+                FROM journal WHERE refunded_payment = '{payment}' AND direction = 'credit'"),
             "100|1".to_owned(),
         ),
         (
-            format!("SELECT id, status, refunded, reversed, external_id FROM payment_statuses WHERE transaction_id = '{paid}'"),
+            format!("SELECT id, status, refunded_minor, reversed_minor, external_id
+                FROM payment_statuses WHERE transaction_id = '{paid}'"),
             format!("{payment}|partly_refunded|100|0|order-1"),
         ),
         (
@@ -394,7 +399,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
             "paid".to_owned(),
         ),
         (
-            "SELECT failure, amount FROM payment_statuses WHERE status = 'failed' AND amount = 987654321".to_owned(),
+            "SELECT failure, amount_minor FROM payment_statuses WHERE status = 'failed' AND amount_minor = 987654321".to_owned(),
             "insufficient_funds|987654321".to_owned(),
         ),
         (
@@ -402,7 +407,7 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
             format!(r#"wallet|{bob}|purse|{{"till": "\"7\""}}"#),
         ),
         ("SELECT kind, subject, operation FROM external_ids WHERE external_id = 'order-1'".to_owned(), format!("payment|{paid}|0")),
-        (format!("SELECT payer, paid, refunded FROM refunds WHERE payment_id = '{payment}'"), format!("{from}|250|100")),
+        (format!("SELECT payer, paid_minor, refunded_minor FROM refunds WHERE payment_id = '{payment}'"), format!("{from}|250|100")),
         (format!("SELECT closed FROM closures WHERE wallet = '{wallet}'"), "t".to_owned()),
         ("SELECT id, idempotency_key FROM transactions WHERE idempotency_key IS NOT NULL".to_owned(), format!("{paid}|k1")),
     ] {
@@ -457,8 +462,8 @@ async fn captures_parts_of_splits_and_paid_requests_are_payments() {
     let history = History::start();
     capture_split_and_request(&history);
     let (sql, bob) = (history.node.connect("alice").await, history.wallets[BOB]);
-    let payments = "SELECT kind, status, amount, fee, external_id FROM payment_statuses
-        WHERE token = 3 AND from_wallet IS NOT NULL ORDER BY height, amount";
+    let payments = "SELECT kind, status, amount_minor, fee_minor, external_id FROM payment_statuses
+        WHERE token = 3 AND from_wallet IS NOT NULL ORDER BY height, amount_minor";
     let expected = [
         "capture|captured|100|1|stay",
         "capture|captured|150|0|stay",
@@ -467,13 +472,14 @@ async fn captures_parts_of_splits_and_paid_requests_are_payments() {
         "payment|paid|500|1|",
     ];
     assert_eq!(lines(&sql, payments).await, expected);
-    let holds = "SELECT status, amount, captured, remaining, tolerance FROM pending_payments";
+    let holds = "SELECT status, amount_minor, captured_minor, remaining_minor, tolerance_minor
+        FROM pending_payments";
     assert_eq!(lines(&sql, holds).await, ["open|500|250|250|50"]);
     let requests = "SELECT r.status, r.from_wallet = p.from_wallet, p.item = r.id, p.reference
         FROM payment_requests r LEFT JOIN payment_statuses p ON p.id = r.payment_id ORDER BY 1";
     assert_eq!(lines(&sql, requests).await, ["open|||", "paid|t|t|bill"]);
     let of_bob = format!("WHERE wallet = '{bob}' AND token = 3");
-    let booked = format!("SELECT sum(change) FROM journal {of_bob} AND is_booked");
+    let booked = format!("SELECT sum(change_minor) FROM journal {of_bob} AND is_booked");
     assert_eq!(one(&sql, &booked).await, "8746");
     assert_eq!(one(&sql, &format!("SELECT booked FROM balances {of_bob}")).await, "87.46");
 }
@@ -523,10 +529,10 @@ async fn the_books_are_rows_and_their_trial_balance_is_the_nodes_for_every_date_
         (format!("SELECT category, since FROM classifications WHERE wallet = '{bank}'"), "costs:gifts|2024-03-02".into()),
         ("SELECT wallet, paid_through, charged_through FROM accruals WHERE paid_through IS NOT NULL".into(), format!("{bob}|2024-02-29|")),
         ("SELECT through, trial_balance FROM closed_periods WHERE token = 3".into(), format!("2024-02-29|{trial_balance}")),
-        ("SELECT value_date, amount FROM journal WHERE kind = 'interest' AND change > 0".into(), "2024-02-29|10".into()),
+        ("SELECT value_date, amount_minor FROM journal WHERE kind = 'interest' AND change_minor > 0".into(), "2024-02-29|10".into()),
         ("SELECT string_agg(value_date::text, ' ') FROM payment_statuses WHERE reference = 'gift'".into(), "2024-03-01 2024-03-02".into()),
         ("SELECT value_date = ((time AT TIME ZONE 'UTC') + interval '14 hours')::date
-            FROM payment_statuses WHERE amount = 100".into(), "t".into()),
+            FROM payment_statuses WHERE amount_minor = 100".into(), "t".into()),
     ] {
         assert_eq!(lines(&sql, &query).await, [expected], "{query}");
     }
@@ -585,20 +591,21 @@ async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
         lines(&sql, "SELECT wallet, tokens FROM wallet_banks").await,
         [format!("{carol}|[2]")]
     );
-    let payments = "SELECT status, from_wallet, to_wallet, token, payer_token, payee_token, fee
+    let payments =
+        "SELECT status, from_wallet, to_wallet, token, payer_token, payee_token, fee_minor
         FROM payment_statuses";
     let expected = [format!("paid|{bob}|{carol}|2|3||1"), format!("failed|{bob}|{carol}|3|||0")];
     assert_eq!(lines(&sql, payments).await, expected);
     let by_wallets = format!("{payments} WHERE from_wallet = '{bob}' AND to_wallet = '{carol}'");
     assert_eq!(lines(&sql, &by_wallets).await, expected);
-    let entries = "SELECT symbol, change, counterparty, counterparty_token FROM journal
+    let entries = "SELECT symbol, change_minor, counterparty, counterparty_token FROM journal
         WHERE kind = 'payment' AND wallet IS NOT NULL";
     assert_eq!(
         lines(&sql, entries).await,
         [format!("EUR|500|{bob}|3"), format!("GBP|-500|{carol}|2")]
     );
-    let owed =
-        "SELECT other_token, mode, sent, unsettled FROM interbank_agreements WHERE token = 3";
+    let owed = "SELECT other_token, mode, sent_minor, unsettled_minor
+        FROM interbank_agreements WHERE token = 3";
     assert_eq!(lines(&sql, owed).await, ["2|netting|500|-500"]);
     let query = TrialBalanceQuery { date: "2024-01-01".parse().ok(), ..Default::default() };
     history.assert_trial_balance(&sql, "kanjo.trial_balance('2024-01-01')", query).await;

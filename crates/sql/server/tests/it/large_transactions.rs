@@ -32,7 +32,7 @@ async fn readers_see_all_of_a_large_transaction_or_nothing() {
     let (from, to) = (node.wallet("alice"), node.wallet("bob"));
     let mut seen = BTreeSet::new();
     let state = format!(
-        "SELECT count(*), count(n), (SELECT balance - {FIRST_BALANCE} FROM wallet_states WHERE wallet = '{to}') FROM t"
+        "SELECT count(*), count(n), (SELECT balance_minor - {FIRST_BALANCE} FROM wallet_states WHERE wallet = '{to}') FROM t"
     );
     let pay = format!("SELECT kanjo.pay('{from}', '{to}', 'JPY', 1)");
     let writes = async {

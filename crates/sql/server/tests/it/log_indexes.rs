@@ -413,7 +413,7 @@ async fn narrow_questions_read_only_the_blocks_of_their_rows() {
         (format!("transfers WHERE '{rare}' = ANY (ARRAY[from_wallet, to_wallet])"), 2, 2),
         (format!("transfers WHERE to_wallet IN (SELECT id FROM wallets w {of_carol})"), 2, 2),
         (format!("transfers WHERE from_wallet = '{bob}' OR to_wallet = '{bob}' ORDER BY time DESC LIMIT 3"), 3, 3),
-        (format!("transfers WHERE to_wallet = '{bob}' ORDER BY height DESC, amount LIMIT 2"), 2, 3),
+        (format!("transfers WHERE to_wallet = '{bob}' ORDER BY height DESC, amount_minor LIMIT 2"), 2, 3),
         (format!("wallets w JOIN transfers t ON t.to_wallet = w.id {of_carol}"), 2, 2),
         (format!("wallets w LEFT JOIN transfers t ON t.to_wallet = w.id {of_carol}"), 3, 2),
         (format!("wallets w JOIN transfers t ON w.id IN (t.from_wallet, t.to_wallet) {of_carol}"), 2, 2),
@@ -509,13 +509,15 @@ async fn links_are_fetched_only_for_the_rows_that_are_returned() {
     }
     let latest = "(SELECT DISTINCT ON (wallet, token) * FROM kanjo_history.wallet_states ORDER BY wallet, token, version DESC)";
     for query in [
-        "SELECT s.wallet, s.previous, s.transaction FROM wallet_states s ORDER BY balance LIMIT 2",
-        "SELECT upper(s.wallet_record) FROM wallet_states s ORDER BY balance LIMIT 2",
-        "SELECT s.transaction FROM wallet_states s ORDER BY balance LIMIT 2 OFFSET 15",
-        "SELECT s.transaction FROM wallet_states s WHERE balance IN (3, 4) ORDER BY balance",
-        "SELECT s.transaction, w.number FROM wallets w JOIN wallet_states s ON s.wallet = w.id ORDER BY balance LIMIT 2",
-        "SELECT n, s.transaction FROM generate_series(0, 30) n LEFT JOIN wallet_states s ON s.balance = n ORDER BY n LIMIT 3",
-        "SELECT t FROM (SELECT s.transaction t, rank() OVER (ORDER BY balance) r FROM wallet_states s) x WHERE r < 3",
+        "SELECT s.wallet, s.previous, s.transaction_hash FROM wallet_states s ORDER BY balance_minor LIMIT 2",
+        "SELECT upper(s.wallet_record) FROM wallet_states s ORDER BY balance_minor LIMIT 2",
+        "SELECT s.transaction_hash FROM wallet_states s ORDER BY balance_minor LIMIT 2 OFFSET 15",
+        "SELECT s.transaction_hash FROM wallet_states s WHERE balance_minor IN (3, 4) ORDER BY balance_minor",
+        "SELECT s.transaction_hash, w.number
+        FROM wallets w JOIN wallet_states s ON s.wallet = w.id ORDER BY balance_minor LIMIT 2",
+        "SELECT n, s.transaction_hash FROM generate_series(0, 30) n
+        LEFT JOIN wallet_states s ON s.balance_minor = n ORDER BY n LIMIT 3",
+        "SELECT t FROM (SELECT s.transaction_hash t, rank() OVER (ORDER BY balance_minor) r FROM wallet_states s) x WHERE r < 3",
     ] {
         // A new server has no cached blocks.
         let observer = Observer::start(&history.node).await;

@@ -29,6 +29,7 @@ mod spilling;
 mod temporal;
 mod temporary;
 mod tpcc;
+mod units;
 mod wire;
 mod writes;
 mod zones;

@@ -490,7 +490,7 @@ async fn the_check_finds_definitions_with_which_readers_see_other_data() {
         ("ALTER TABLE ledger_public.t ENABLE ROW LEVEL SECURITY", "ALTER TABLE ledger_public.t DISABLE ROW LEVEL SECURITY", user_table),
         ("ALTER TABLE ledger_public.t ADD approved bool DEFAULT true", "ALTER TABLE ledger_public.t DROP approved", user_table),
         ("ALTER TABLE ledger_public.t ALTER n TYPE text", "ALTER TABLE ledger_public.t ALTER n TYPE int USING n::int", user_table),
-        ("ALTER TABLE kanjo.claims RENAME paid TO owed", "ALTER TABLE kanjo.claims RENAME owed TO paid", "kanjo.claims"),
+        ("ALTER TABLE kanjo.claims RENAME paid_minor TO owed", "ALTER TABLE kanjo.claims RENAME owed TO paid_minor", "kanjo.claims"),
         (
             "ALTER VIEW kanjo.balances RENAME TO genuine;
              CREATE VIEW kanjo.balances AS SELECT * FROM kanjo.genuine WHERE current_user = 'target'",
@@ -505,6 +505,53 @@ async fn the_check_finds_definitions_with_which_readers_see_other_data() {
         run(&target.sql, undo).await;
     }
     assert_eq!(target.check(&node).differences, []);
+}
+
+/// The columns that had no suffix in format 2, the mirror of release 0.1.0, besides `transaction`.
+const FORMAT_2: [(&str, &str); 7] = [
+    ("tokens", "issued redeemed"),
+    ("wallet_states", "balance reserved overdraft claims"),
+    ("refunds", "paid refunded reversed seized unrecovered"),
+    ("pending_payments", "amount fee posted captured remaining tolerance taken"),
+    ("claims", "amount paid open cancelled"),
+    ("journal", "amount change balance reserved booked"),
+    ("payment_statuses", "amount fee refunded reversed"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_of_the_last_release_is_migrated_with_its_views_and_grants() {
+    let (node, postgres) = (Node::start(), Postgres::start());
+    let (target, mirror) = mirror_with_analyst(&node, &postgres).await;
+    submit(&node, payments(&node, 2));
+    target.wait(&node);
+    mirror.stop().unwrap();
+    let linked = "SELECT table_name FROM information_schema.columns
+        WHERE table_schema = 'kanjo' AND column_name = 'transaction_hash'";
+    for table in lines(&target.sql, linked).await {
+        let rename = format!("ALTER TABLE kanjo.{table} RENAME transaction_hash TO transaction");
+        run(&target.sql, &rename).await;
+    }
+    for (table, columns) in FORMAT_2 {
+        for column in columns.split(' ') {
+            let rename = format!("ALTER TABLE kanjo.{table} RENAME {column}_minor TO {column}");
+            run(&target.sql, &rename).await;
+        }
+    }
+    let own = "UPDATE kanjo_mirror.cursor SET format = 2; CREATE INDEX ON kanjo.journal (amount);
+        CREATE VIEW volume AS SELECT sum(amount) FROM kanjo.payment_statuses WHERE height > 0;
+        GRANT SELECT ON volume TO analyst";
+    run(&target.sql, own).await;
+    assert!(matches!(target.try_check(node.genesis()), Err(MirrorError::Unsuitable(_))));
+
+    submit(&node, payments(&node, 1));
+    let mirror =
+        target.start_with(Options { reader: Some("analyst".into()), ..Options::default() });
+    target.assert_same(&node).await;
+    let analyst = target.connect("analyst").await;
+    assert_eq!(one(&analyst, "TABLE volume").await, "3");
+    assert_eq!(one(&analyst, "SELECT sum(change_minor) FROM kanjo.journal").await, "0");
+    assert_eq!(code(&analyst, "SELECT amount FROM kanjo.journal").await, "42703");
+    mirror.stop().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -531,11 +578,11 @@ async fn the_check_finds_changed_missing_and_extra_rows_but_not_lag() {
     let [first, bob, carol] =
         ["alice", "bob", "carol"].map(|name| format!("wallet = '{}'", node.wallet(name)));
     let tampering = format!(
-        "UPDATE kanjo.journal SET amount = 2 WHERE height = 2 AND posting = 0 AND direction = 'debit';
+        "UPDATE kanjo.journal SET amount_minor = 2 WHERE height = 2 AND posting = 0 AND direction = 'debit';
          DELETE FROM kanjo.payment_statuses WHERE id LIKE '%-1';
          INSERT INTO kanjo.payment_statuses SELECT * FROM kanjo.payment_statuses WHERE id LIKE '%-2';
          UPDATE kanjo.blocks SET height = 9 WHERE height = 1;
-         UPDATE kanjo.wallet_states SET reserved = 1 WHERE {carol};
+         UPDATE kanjo.wallet_states SET reserved_minor = 1 WHERE {carol};
          DELETE FROM kanjo.wallet_states WHERE {bob} OR {first};
          INSERT INTO kanjo.wallet_states SELECT * FROM outdated WHERE {bob};
          UPDATE kanjo.users SET height = 1 WHERE id = '{}';
@@ -559,14 +606,14 @@ async fn the_check_finds_changed_missing_and_extra_rows_but_not_lag() {
         (user_table, Changed, "n"),
         ("kanjo.blocks", Missing, ""),
         ("kanjo.blocks", Extra, ""),
-        ("kanjo.journal", Changed, "amount"),
+        ("kanjo.journal", Changed, "amount_minor"),
         ("kanjo.payment_statuses", Missing, ""),
         ("kanjo.payment_statuses", Extra, ""),
         ("kanjo.tokens", Changed, "name"),
         ("kanjo.users", Extra, ""),
         ("kanjo.wallet_states", Missing, ""),
-        ("kanjo.wallet_states", Changed, "balance"),
-        ("kanjo.wallet_states", Changed, "reserved"),
+        ("kanjo.wallet_states", Changed, "balance_minor"),
+        ("kanjo.wallet_states", Changed, "reserved_minor"),
     ];
     assert_eq!(found, expected);
 }
@@ -662,7 +709,7 @@ async fn a_snapshot_under_load_and_with_restarts_equals_the_ledger() {
     target.wait(&node);
     // One statement sees one height in all tables.
     let is_consistent = "SELECT (SELECT sum(n) FROM ledger_public.t) = 2 * count(*)
-        AND (SELECT max(balance) FROM kanjo.wallet_states) = 1000000 + count(*)
+        AND (SELECT max(balance_minor) FROM kanjo.wallet_states) = 1000000 + count(*)
         AND max(height) = (SELECT height FROM kanjo_mirror.status) FROM kanjo.payment_statuses";
     for _ in 0..20 {
         assert_eq!(one(&target.sql, is_consistent).await, "t");

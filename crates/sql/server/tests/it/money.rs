@@ -17,7 +17,7 @@ const JPY: TokenId = TokenId(1);
 const NEW: TokenId = TokenId(3);
 
 /// Submits operations of alice, who is the operator, over HTTP.
-fn submit(node: &Node, operations: impl IntoIterator<Item = Operation>) {
+pub fn submit(node: &Node, operations: impl IntoIterator<Item = Operation>) {
     let draft = TransactionBuilder::new(
         node.genesis().chain_id(),
         node.genesis().user_id("alice").unwrap(),
@@ -160,7 +160,7 @@ async fn every_read_of_the_ledger_is_a_condition_or_refuses_the_commit() {
             "40001",
         ),
         ("tokens WHERE symbol = 'JPY'".to_owned(), issue(JPY), "00000"),
-        ("tokens WHERE issued > 0".to_owned(), issue(JPY), "40001"),
+        ("tokens WHERE issued_minor > 0".to_owned(), issue(JPY), "40001"),
         (
             "tokens WHERE symbol = 'GBP'".to_owned(),
             create_token(&node, "GBP", Policy::default()),

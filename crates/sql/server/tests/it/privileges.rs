@@ -109,17 +109,17 @@ async fn a_customers_plan_reads_no_built_in_table() {
     let node = Node::start();
     let bob = node.connect("bob").await;
     let setup = "CREATE TABLE loot (id integer PRIMARY KEY, text text);
-        CREATE VIEW everyone AS SELECT balance FROM wallet_states";
+        CREATE VIEW everyone AS SELECT balance_minor FROM wallet_states";
     bob.batch_execute(setup).await.unwrap();
     let (planner, user) =
         (node.server.as_ref().unwrap().planner(), node.user("bob").parse().unwrap());
     let plan =
         |reach, select: &str| planner.plan(user, reach, format!("INSERT INTO loot {select}"));
     for select in [
-        "SELECT 1, max(balance)::text FROM wallet_states",
-        "SELECT 1, max(balance)::text FROM wallet_states FOR SYSTEM_TIME AS OF 0",
-        "SELECT 1, max(balance)::text FROM kanjo_history.wallet_states",
-        "SELECT 1, max(balance)::text FROM everyone",
+        "SELECT 1, max(balance_minor)::text FROM wallet_states",
+        "SELECT 1, max(balance_minor)::text FROM wallet_states FOR SYSTEM_TIME AS OF 0",
+        "SELECT 1, max(balance_minor)::text FROM kanjo_history.wallet_states",
+        "SELECT 1, max(balance_minor)::text FROM everyone",
         "SELECT 1, max(amount)::text FROM balances",
         "SELECT 1, max(body) FROM transactions",
         "SELECT 1, kanjo.prove_range('users')",
@@ -127,7 +127,7 @@ async fn a_customers_plan_reads_no_built_in_table() {
         let refused = plan(Reach::Own, select).await.unwrap_err().to_string();
         assert!(refused.contains("read-all"), "{select}: {refused}");
     }
-    plan(Reach::Ledger, "SELECT 1, max(balance)::text FROM everyone").await.unwrap();
+    plan(Reach::Ledger, "SELECT 1, max(balance_minor)::text FROM everyone").await.unwrap();
     plan(Reach::Own, "SELECT 1, max(symbol) FROM tokens").await.unwrap();
 }
 
@@ -139,7 +139,7 @@ async fn built_in_tables_obey_the_grants_of_operators() {
     let (remote, all_keys) =
         (node.second_server(), format!("{}.{}", "0".repeat(64), "f".repeat(64)));
     let remote_bob = remote.connect("bob").await;
-    bob.batch_execute("CREATE VIEW own AS SELECT balance FROM wallet_states").await.unwrap();
+    bob.batch_execute("CREATE VIEW own AS SELECT balance_minor FROM wallet_states").await.unwrap();
     let prepared = bob.prepare("SELECT FROM wallet_states").await.unwrap();
     let reads = [
         "SELECT FROM wallet_states",
@@ -152,7 +152,7 @@ async fn built_in_tables_obey_the_grants_of_operators() {
     let may_read = "SELECT has_table_privilege('wallet_states', 'SELECT')";
 
     let setup = "REVOKE ALL ON ALL TABLES IN SCHEMA kanjo FROM PUBLIC;
-        CREATE VIEW total AS SELECT sum(balance) FROM wallet_states; GRANT SELECT ON total TO bob";
+        CREATE VIEW total AS SELECT sum(balance_minor) FROM wallet_states; GRANT SELECT ON total TO bob";
     alice.batch_execute(setup).await.unwrap();
     for sql in
         reads.iter().chain(&["SELECT FROM kanjo.trial_balance(current_date)", "TABLE transfers"])
@@ -195,6 +195,26 @@ async fn built_in_tables_obey_the_grants_of_operators() {
     let listed = "SELECT grantee FROM information_schema.table_privileges
         WHERE table_name = 'balances' AND grantee <> grantor";
     assert_eq!(text::one(&alice, listed).await, "bob");
+}
+
+#[tokio::test]
+async fn each_operator_gets_a_plan_of_the_kind_grant_for_a_built_in_table() {
+    let node = Node::with_two_operators();
+    let planner = node.server.as_ref().unwrap().planner();
+    node.connect("alice").await.batch_execute("GRANT SELECT ON balances TO carol").await.unwrap();
+    let plan =
+        |name, sql: &str| planner.plan(node.user(name).parse().unwrap(), Reach::Own, sql.into());
+    for sql in [
+        "REVOKE SELECT ON balances FROM carol",
+        "GRANT SELECT ON transfers TO carol",
+        "REVOKE SELECT ON journal FROM PUBLIC",
+    ] {
+        for operator in ["alice", "bob"] {
+            let kinds = kanjo_custody::kinds(&plan(operator, sql).await.unwrap().body.operations);
+            assert_eq!(kinds, [kanjo_custody::Kind::Grant].into(), "{operator}: {sql}");
+        }
+        assert_eq!(plan("carol", sql).await.unwrap_err().code, "42501", "{sql}");
+    }
 }
 
 #[tokio::test]

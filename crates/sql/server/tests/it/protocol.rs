@@ -171,7 +171,7 @@ async fn changed_settings_and_warnings_are_reported() {
 async fn a_statement_does_not_read_the_snapshot_in_which_it_was_prepared() {
     let server = test_server(Limits::default());
     let mut raw = RawClient::connect(server.port(), "eve").await;
-    let rich = parse("r", "SELECT wallet FROM wallet_states WHERE balance > $1");
+    let rich = parse("r", "SELECT wallet FROM wallet_states WHERE balance_minor > $1");
     raw.send(&[rich, message(b'H', b"")]).await;
     raw.0.read_exact(&mut [0; 5]).await.unwrap();
     server.apply(&[(0, 2, 5_000)]);

@@ -97,17 +97,18 @@ async fn balances_of_every_height_add_up() {
     }
     for (height, expected) in states {
         let at = format!("FOR SYSTEM_TIME AS OF {height}");
-        let sql =
-            format!("SELECT balance FROM wallet_states {at} WHERE wallet = '{to}' AND token = 1");
+        let sql = format!(
+            "SELECT balance_minor FROM wallet_states {at} WHERE wallet = '{to}' AND token = 1"
+        );
         assert_eq!(one(&alice, &sql).await, expected.to_string());
         let sql = format!("SELECT amount, version FROM balances {at} b WHERE b.wallet = '{to}'");
         assert!(lines(&alice, &sql).await[0].starts_with(&expected.to_string()), "{height}");
-        let sql = format!("SELECT sum(balance) FROM wallet_states {at}");
+        let sql = format!("SELECT sum(balance_minor) FROM wallet_states {at}");
         assert_eq!(one(&alice, &sql).await, "3000000");
     }
     // Current and past rows in one statement.
     let sql = format!(
-        "SELECT n.balance - old.balance FROM wallet_states n JOIN wallet_states FOR \
+        "SELECT n.balance_minor - old.balance_minor FROM wallet_states n JOIN wallet_states FOR \
          SYSTEM_TIME AS OF 0 old ON n.wallet = old.wallet WHERE n.wallet = '{to}'"
     );
     assert_eq!(one(&alice, &sql).await, "210");
@@ -231,6 +232,50 @@ async fn no_change_of_a_table_changes_what_its_history_says_was_written() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_by_key_finds_the_versions_from_before_a_change_of_the_key() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    // A rewrite of the key deletes each row, and inserts it again.
+    for (key, change, versions) in [
+        ("PRIMARY KEY", "ALTER id TYPE text", "5"),
+        ("PRIMARY KEY", "ALTER id TYPE numeric", "5"),
+        ("PRIMARY KEY", "ALTER id TYPE bigint", "3"),
+        ("PRIMARY KEY", "ALTER id TYPE text; ALTER TABLE t ALTER id TYPE int USING id::int", "7"),
+        ("NOT NULL", "ADD PRIMARY KEY (id)", "3"),
+        // An empty table exchanges its row id for the key.
+        (
+            "NOT NULL",
+            "ALTER n SET NOT NULL; DELETE FROM t; ALTER TABLE t ADD PRIMARY KEY (id);
+            INSERT INTO t VALUES (1, 1), (3, 1)",
+            "4",
+        ),
+    ] {
+        run(&alice, &format!("CREATE TABLE t (id int {key}, n int)")).await;
+        run(&alice, "INSERT INTO t VALUES (1, 1), (2, 1), (3, 1)").await;
+        run(&alice, "UPDATE t SET n = 2").await;
+        run(&alice, "DELETE FROM t WHERE id = 2").await;
+        let before = height(&alice).await;
+        for statement in format!("ALTER TABLE t {change}").split(';') {
+            run(&alice, statement).await;
+        }
+        run(&alice, "UPDATE t SET n = 3").await;
+        run(&alice, "GRANT SELECT ON t TO bob").await;
+        let count = "SELECT count(*) FROM kanjo_history.t WHERE id = '1'";
+        assert_eq!(one(&alice, count).await, versions, "{change}");
+        for as_of in [String::new(), format!("FOR SYSTEM_TIME AS OF {before}")] {
+            for condition in ["= '1'", "= '2'", "IN ('1', '3')", ">= '2'"] {
+                let from = format!("SELECT record_hash FROM kanjo_history.t {as_of} WHERE");
+                let found = lines(&alice, &format!("{from} id {condition} ORDER BY 1")).await;
+                let scan = format!("{from} id::text || '' {condition} ORDER BY 1");
+                assert_eq!(found, lines(&alice, &scan).await, "{change}: {as_of} {condition}");
+                assert!(found.len() >= 2, "{change}: {as_of} {condition}");
+            }
+        }
+        run(&alice, "DROP TABLE t").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn history_can_restore_rows_but_cannot_be_modified() {
     let node = Node::start();
     let alice = node.connect("alice").await;
@@ -310,7 +355,7 @@ async fn history_tables_list_every_version_with_author_and_links() {
     assert_eq!(one(&alice, sql).await, "3");
     // Each version references its transaction in the block.
     let sql = "SELECT count(*) FROM kanjo_history.t v JOIN transactions x ON x.id = v.transaction_id \
-               AND x.hash = v.transaction AND x.height = v.kanjo_height AND x.time = v.time";
+               AND x.hash = v.transaction_hash AND x.height = v.kanjo_height AND x.time = v.time";
     assert_eq!(one(&alice, sql).await, "5");
     // The built-in tables have history too.
     let (from, to) = (node.wallet("alice"), node.wallet("bob"));
@@ -318,7 +363,7 @@ async fn history_tables_list_every_version_with_author_and_links() {
         run(&alice, &format!("SELECT kanjo.pay('{from}', '{to}', 'JPY', {amount})")).await;
     }
     let sql = format!(
-        "SELECT version, balance - 1000000, author FROM kanjo_history.wallet_states \
+        "SELECT version, balance_minor - 1000000, author FROM kanjo_history.wallet_states \
          WHERE wallet = '{to}' AND token = 1 ORDER BY version"
     );
     let expected = ["1|0|".to_owned(), format!("2|1|{a}"), format!("3|3|{a}"), format!("4|7|{a}")];

@@ -282,8 +282,8 @@ const CONDITIONS: [&str; 11] = [
     "SELECT s.w, s.i FROM stock s LEFT JOIN (SELECT w, i, sum(quantity) AS sold, count(*) AS times
      FROM order_line GROUP BY w, i) l ON l.w = s.w AND l.i = s.i
      WHERE s.sold <> coalesce(l.sold, 0) OR s.orders <> coalesce(l.times, 0) OR s.quantity < 0",
-    "SELECT t.symbol FROM tokens t JOIN (SELECT token, sum(balance) AS held FROM wallet_states
-     GROUP BY token) s ON s.token = t.id WHERE t.issued - t.redeemed <> s.held",
+    "SELECT t.symbol FROM tokens t JOIN (SELECT token, sum(balance_minor) AS held FROM wallet_states
+     GROUP BY token) s ON s.token = t.id WHERE t.issued_minor - t.redeemed_minor <> s.held",
 ];
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,16 +19,16 @@ async fn queries_of_every_kind_are_answered() {
     let total = (INITIAL_BALANCE * u128::from(WALLETS)).to_string();
     let cases: &[(&str, &str)] = &[
         ("SELECT count(*) FROM wallets", "20"),
-        ("SELECT sum(balance) FROM wallet_states", &total),
+        ("SELECT sum(balance_minor) FROM wallet_states", &total),
         ("SELECT symbol FROM tokens WHERE id = 2", "EUR"),
         ("SELECT count(*) FROM wallet_states s JOIN wallets w ON w.id = s.wallet", "20"),
         (
-            "SELECT sum(s.balance) FROM wallet_states s JOIN wallets w ON w.id = s.wallet \
+            "SELECT sum(s.balance_minor) FROM wallet_states s JOIN wallets w ON w.id = s.wallet \
              WHERE w.owner = (SELECT min(owner) FROM wallets)",
             "6000",
         ),
         (
-            "WITH poor AS (SELECT * FROM wallet_states WHERE balance < 2000) SELECT count(*) FROM poor",
+            "WITH poor AS (SELECT * FROM wallet_states WHERE balance_minor < 2000) SELECT count(*) FROM poor",
             "20",
         ),
         (
@@ -64,7 +64,7 @@ async fn key_filters_are_pushed_down() {
     let client = server.connect().await;
     for number in 0..WALLETS {
         let sql = format!(
-            "SELECT balance FROM wallet_states WHERE wallet = '{}' AND token = 1",
+            "SELECT balance_minor FROM wallet_states WHERE wallet = '{}' AND token = 1",
             wallet(number)
         );
         assert_eq!(one(&client, &sql).await, INITIAL_BALANCE.to_string());
@@ -133,15 +133,14 @@ async fn snapshots_are_consistent_during_payments() {
     let total = (INITIAL_BALANCE * u128::from(WALLETS)).to_string();
     let client = server.connect().await;
     for _ in 0..30 {
-        let sql =
-            "SELECT sum(balance), count(*), (SELECT sum(amount) FROM balances) FROM wallet_states";
+        let sql = "SELECT sum(balance_minor), count(*), (SELECT sum(amount) FROM balances) FROM wallet_states";
         let row = texts(&client, sql).await.remove(0);
         assert_eq!(row[0].as_deref(), Some(total.as_str()));
         assert_eq!(row[2].as_deref(), Some(total.as_str()));
     }
     // Above read committed, all statements of a transaction see the same snapshot.
     client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.unwrap();
-    let all = "SELECT wallet, balance, version FROM wallet_states ORDER BY wallet";
+    let all = "SELECT wallet, balance_minor, version FROM wallet_states ORDER BY wallet";
     let first = texts(&client, all).await;
     let height = server.view.height();
     while server.view.height() < height + 20 {

@@ -84,7 +84,7 @@ impl Zones {
         for (node, table) in [(&self.financial, "zone_bindings"), (&self.business, "mirror_users")]
         {
             let sql = format!(
-                "SELECT coalesce(balance, 0) FROM {table} LEFT JOIN wallet_states USING (wallet)
+                "SELECT coalesce(balance_minor, 0) FROM {table} LEFT JOIN wallet_states USING (wallet)
                  ORDER BY owner = '{}'",
                 self.financial.user("carol")
             );
@@ -102,7 +102,7 @@ async fn order(client: &Postgres, arguments: &str) -> String {
         WHERE transaction_id = current_setting('kanjo.last_transaction')";
     let id = one(client, sql).await;
     format!(
-        "SELECT status, result, amount, fee, reference FROM zone_orders WHERE id = '{id}' ORDER BY height"
+        "SELECT status, result, amount_minor, fee_minor, reference FROM zone_orders WHERE id = '{id}' ORDER BY height"
     )
 }
 
@@ -149,7 +149,7 @@ async fn money_is_charged_paid_returned_and_recalled() {
     assert_eq!(lines(&bob, kinds).await, ["charge", "order", "recall"]);
     let client = one(&bob, "SELECT id FROM zone_clients").await;
     let by_key = format!(
-        "SELECT put_in, taken_out FROM zone_bindings
+        "SELECT put_in_minor, taken_out_minor FROM zone_bindings
          WHERE client = '{client}' AND owner = '{}' AND token = 1",
         financial.user("bob")
     );
@@ -270,7 +270,7 @@ async fn an_unbound_wallet_is_emptied_and_shown_as_unbound() {
     {
         bob.batch_execute(script).await.unwrap();
         assert_eq!(
-            lines(&bob, "SELECT is_bound, put_in, taken_out FROM zone_bindings").await,
+            lines(&bob, "SELECT is_bound, put_in_minor, taken_out_minor FROM zone_bindings").await,
             [expected]
         );
     }

@@ -80,7 +80,7 @@ sql treasury "GRANT SELECT ON invoices TO \"$(id_of user shop)\""
 sql treasury "SELECT kanjo.pay(payer, payee, 'USD', amount, 'invoice 1') FROM invoices"
 record_sql clerk "SELECT * FROM invoices"
 record_sql auditor "SELECT wallet, symbol, amount FROM balances WHERE symbol = 'USD' AND amount = 500"
-record_sql auditor "SELECT height, token, amount FROM transfers WHERE reference = 'invoice 1'"
+record_sql auditor "SELECT height, token, amount_minor FROM transfers WHERE reference = 'invoice 1'"
 
 # ----- The bank link. One issue still awaits its approval. -----
 

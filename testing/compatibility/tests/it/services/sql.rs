@@ -31,7 +31,13 @@ fn sql_roles_log_in_with_their_passwords_and_have_the_same_rights() {
         let _node = start(&mut fixture);
         for record in fixture.records("recorded/sql.jsonl") {
             let (role, sql) = (record["role"].as_str().unwrap(), record["sql"].as_str().unwrap());
-            assert_contains(&query(&fixture, role, sql).unwrap(), &record["output"], sql);
+            // Release 0.1.0 had no suffix for smallest units.
+            let upgraded =
+                sql.replace("amount FROM transfers", "amount_minor amount FROM transfers");
+            if upgraded != sql {
+                assert_refused(query(&fixture, role, sql), "Use amount_minor");
+            }
+            assert_contains(&query(&fixture, role, &upgraded).unwrap(), &record["output"], sql);
         }
         assert_refused(query(&fixture, "clerk", "SELECT * FROM balances"), "permission denied");
         assert_refused(query(&fixture, "clerk", "DELETE FROM invoices"), "42501");

@@ -92,7 +92,11 @@ fn agreements() -> RowTable {
         column("token", Kind::Bigint, of!(Interbank, it => Value::token(it.token))),
         column("other_token", Kind::Bigint, of!(Interbank, it => Value::token(it.other))),
         column("enabled", Kind::Boolean, of!(Interbank, it => Value::Boolean(it.terms.enabled))),
-        column("credit_limit", Kind::Units, of!(Interbank, it => Value::units(it.terms.limit))),
+        column(
+            "credit_limit_minor",
+            Kind::Units,
+            of!(Interbank, it => Value::units(it.terms.limit)),
+        ),
         column(
             "settlement_token",
             Kind::Bigint,
@@ -101,16 +105,28 @@ fn agreements() -> RowTable {
         column("wallet", Kind::Text, of!(Interbank, it => Value::text(it.terms.wallet))),
         column("mode", Kind::Text, of!(Interbank, it => Value::name(&it.terms.mode))),
         optional("netting", Kind::Text, of!(Interbank, it => netting_of(it.terms.mode))),
-        column("sent", Kind::Units, of!(Interbank, it => Value::units(it.sent.total))),
-        column("sent_settled", Kind::Units, of!(Interbank, it => Value::units(it.sent.settled))),
-        column("received", Kind::Units, of!(Interbank, it => Value::units(it.received.total))),
+        column("sent_minor", Kind::Units, of!(Interbank, it => Value::units(it.sent.total))),
         column(
-            "received_settled",
+            "sent_settled_minor",
+            Kind::Units,
+            of!(Interbank, it => Value::units(it.sent.settled)),
+        ),
+        column(
+            "received_minor",
+            Kind::Units,
+            of!(Interbank, it => Value::units(it.received.total)),
+        ),
+        column(
+            "received_settled_minor",
             Kind::Units,
             of!(Interbank, it => Value::units(it.received.settled)),
         ),
-        column("prefunded", Kind::Units, of!(Interbank, it => Value::units(it.prefunded))),
-        column("unsettled", Kind::Units, of!(Interbank, it => Value::Signed(it.unsettled(), 0))),
+        column("prefunded_minor", Kind::Units, of!(Interbank, it => Value::units(it.prefunded))),
+        column(
+            "unsettled_minor",
+            Kind::Units,
+            of!(Interbank, it => Value::Signed(it.unsettled(), 0)),
+        ),
     ];
     let key = &[TOKEN, KeyPart { column: "other_token", encoding: KeyEncoding::Number32 }];
     table("interbank_agreements", Table::InterbankAgreements, key, columns)

@@ -93,11 +93,19 @@ fn bridge_tokens() -> RowTable {
         column("bridge", Kind::Text, of!(BridgeToken, it => Value::text(it.bridge))),
         column("token", Kind::Bigint, of!(BridgeToken, it => number(it.token.0))),
         optional("guest", Kind::Text, of!(BridgeToken, it => Value::option(it.guest, Value::text))),
-        column("daily_limit", Kind::Units, of!(BridgeToken, it => Value::units(it.limits.daily))),
-        column("minimum", Kind::Units, of!(BridgeToken, it => Value::units(it.limits.minimum))),
-        column("in_flight", Kind::Units, of!(BridgeToken, it => Value::units(it.in_flight))),
-        column("unclaimed", Kind::Units, of!(BridgeToken, it => Value::units(it.unclaimed))),
-        column("shortfall", Kind::Units, of!(BridgeToken, it => Value::units(it.shortfall))),
+        column(
+            "daily_limit_minor",
+            Kind::Units,
+            of!(BridgeToken, it => Value::units(it.limits.daily)),
+        ),
+        column(
+            "minimum_minor",
+            Kind::Units,
+            of!(BridgeToken, it => Value::units(it.limits.minimum)),
+        ),
+        column("in_flight_minor", Kind::Units, of!(BridgeToken, it => Value::units(it.in_flight))),
+        column("unclaimed_minor", Kind::Units, of!(BridgeToken, it => Value::units(it.unclaimed))),
+        column("shortfall_minor", Kind::Units, of!(BridgeToken, it => Value::units(it.shortfall))),
     ];
     table("bridge_tokens", Table::BridgeTokens, &[BRIDGE, TOKEN], columns)
 }
@@ -119,7 +127,7 @@ fn transfers() -> RowTable {
             of!(BridgeTransfer, it => Value::option(it.wallet, Value::text)),
         ),
         column("address", Kind::Text, of!(BridgeTransfer, it => Value::text(it.address))),
-        column("amount", Kind::Units, of!(BridgeTransfer, it => Value::units(it.amount))),
+        column("amount_minor", Kind::Units, of!(BridgeTransfer, it => Value::units(it.amount))),
         optional(
             "timeout",
             Kind::Time,

@@ -69,11 +69,11 @@ pub(super) fn refunds() -> RowTable {
         column("token", Kind::Bigint, of!(Refund, it => Value::Bigint(it.token.0.into()))),
         column("payer", Kind::Text, of!(Refund, it => Value::text(it.payer))),
         column("payee", Kind::Text, of!(Refund, it => Value::text(it.payee))),
-        column("paid", Kind::Units, of!(Refund, it => Value::units(it.paid))),
-        column("refunded", Kind::Units, of!(Refund, it => Value::units(it.refunded))),
-        column("reversed", Kind::Units, of!(Refund, it => Value::units(it.reversed))),
-        column("seized", Kind::Units, of!(Refund, it => Value::units(it.seized))),
-        column("unrecovered", Kind::Units, of!(Refund, it => Value::units(it.unrecovered))),
+        column("paid_minor", Kind::Units, of!(Refund, it => Value::units(it.paid))),
+        column("refunded_minor", Kind::Units, of!(Refund, it => Value::units(it.refunded))),
+        column("reversed_minor", Kind::Units, of!(Refund, it => Value::units(it.reversed))),
+        column("seized_minor", Kind::Units, of!(Refund, it => Value::units(it.seized))),
+        column("unrecovered_minor", Kind::Units, of!(Refund, it => Value::units(it.unrecovered))),
     ];
     RowTable {
         name: "refunds",

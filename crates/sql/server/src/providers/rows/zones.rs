@@ -134,8 +134,12 @@ fn bindings() -> RowTable {
         column("wallet", Kind::Text, of!(Binding, it => Value::text(it.wallet))),
         column("home", Kind::Text, of!(Binding, it => Value::text(it.home))),
         column("is_bound", Kind::Boolean, of!(Binding, it => Value::Boolean(it.is_bound))),
-        column("put_in", Kind::Units, of!(Binding, it => Value::units(it.totals.put_in))),
-        column("taken_out", Kind::Units, of!(Binding, it => Value::units(it.totals.taken_out))),
+        column("put_in_minor", Kind::Units, of!(Binding, it => Value::units(it.totals.put_in))),
+        column(
+            "taken_out_minor",
+            Kind::Units,
+            of!(Binding, it => Value::units(it.totals.taken_out)),
+        ),
         column(
             "synced",
             Kind::Boolean,

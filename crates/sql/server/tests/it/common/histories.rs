@@ -72,16 +72,20 @@ impl Money {
             1 => format!("balances WHERE wallet = '{wallet}' AND symbol = 'BIT'"),
             2 => format!("balances WHERE wallet || '' = '{wallet}'"),
             3 => format!(
-                "(SELECT wallet, balance AS amount FROM wallet_states) s WHERE wallet = '{wallet}'"
+                "(SELECT wallet, balance_minor AS amount FROM wallet_states) s WHERE wallet = '{wallet}'"
             ),
             4 => format!(
                 "balances b JOIN tokens t ON t.id = b.token AND t.symbol = 'BIT' WHERE wallet = '{wallet}'"
             ),
-            5 => format!("journal WHERE wallet = '{wallet}'"),
+            5 => {
+                format!("(SELECT amount_minor AS amount FROM journal WHERE wallet = '{wallet}') j")
+            }
             6 => format!(
-                "(SELECT max(balance) AS amount FROM kanjo_history.wallet_states WHERE wallet = '{wallet}') h"
+                "(SELECT max(balance_minor) AS amount FROM kanjo_history.wallet_states WHERE wallet = '{wallet}') h"
             ),
-            _ => format!("transfers WHERE to_wallet = '{wallet}' AND result = 'ok'"),
+            _ => format!(
+                "(SELECT amount_minor AS amount FROM transfers WHERE to_wallet = '{wallet}' AND result = 'ok') t"
+            ),
         };
         let sql = format!("SELECT coalesce(sum(amount), 0) FROM {source}");
         let sum = client.simple_query(&sql).await?.into_iter().find_map(|message| match message {

@@ -118,6 +118,12 @@ impl Node {
         Self::create(Genesis { rules, ..genesis() }, Limits::default())
     }
 
+    /// Starts a ledger on which bob is an operator too.
+    pub fn with_two_operators() -> Self {
+        let rules = Rules { operators: vec!["alice".into(), "bob".into()], ..genesis().rules };
+        Self::create(Genesis { rules, ..genesis() }, Limits::default())
+    }
+
     /// Starts a business zone for the ledger of [`Node::start`]. The mirrors of that ledger's users
     /// have roles such as `mirror_bob`.
     pub fn business_zone() -> Self {
@@ -189,7 +195,8 @@ impl Node {
             limits,
         };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let authenticator = Authenticator::default().with_operators(genesis.user_id("alice"));
+        let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+        let authenticator = Authenticator::default().with_operators(operators);
         (follower, serve_with_auth(listener, service, Arc::new(authenticator)).unwrap())
     }
 
@@ -270,8 +277,9 @@ impl Node {
     /// Returns the JPY balance of a user's wallet.
     pub async fn balance(&self, client: &Postgres, name: &str) -> u128 {
         let wallet = self.wallet(name);
-        let sql =
-            format!("SELECT balance FROM wallet_states WHERE wallet = '{wallet}' AND token = 1");
+        let sql = format!(
+            "SELECT balance_minor FROM wallet_states WHERE wallet = '{wallet}' AND token = 1"
+        );
         text::one(client, &sql).await.parse().unwrap()
     }
 }

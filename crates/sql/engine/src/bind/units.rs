@@ -1,0 +1,55 @@
+//! Checks that keep smallest units apart from decimal amounts.
+//!
+//! A built-in column keeps its [`Suffix`] through subqueries, views and sums, whatever it is called
+//! there.
+
+use super::{Binder, mismatch};
+use crate::bound::{ColumnId, Expr, ExprKind};
+use crate::suffix::Suffix;
+use kanjo_sql_types::function::Function;
+use kanjo_sql_types::{Result, Type};
+
+/// The functions whose result can be in another unit than their arguments.
+const SCALING: [&str; 4] = ["*", "/", "div", "kanjo.to_decimal"];
+
+impl Binder<'_> {
+    /// Returns the suffix of the built-in column from which a value comes unscaled.
+    pub fn suffix(&self, expr: &Expr) -> Option<Suffix> {
+        match &expr.kind {
+            ExprKind::Column(id) => self.state.column(*id).suffix,
+            ExprKind::Cast { operand, .. } => self.suffix(operand),
+            _ if expr.ty != Type::NUMERIC => None,
+            ExprKind::Call { function, .. } if SCALING.contains(&function.name) => None,
+            ExprKind::Subquery(subquery) => {
+                subquery.query.columns.iter().find_map(|id| self.state.column(*id).suffix)
+            }
+            _ => expr.operands().into_iter().find_map(|operand| self.suffix(operand)),
+        }
+    }
+
+    /// Returns the hint for a name that one of `columns` has only with its suffix.
+    pub fn suffix_hint<'c>(
+        &self,
+        columns: impl IntoIterator<Item = &'c (String, ColumnId)>,
+        name: &str,
+    ) -> Option<String> {
+        columns.into_iter().find_map(|(own, id)| self.state.column(*id).suffix?.hint(own, name))
+    }
+
+    /// Refuses smallest units where a function of the ledger takes a decimal amount. They would pay
+    /// 1,250.00 for 12.50.
+    pub fn check_units(&self, function: &Function, args: &[Expr]) -> Result<()> {
+        let is_misread = |(name, arg): &(&&str, &Expr)| {
+            arg.ty == Type::NUMERIC
+                && Suffix::of(name).is_none()
+                && self.suffix(arg) == Some(Suffix::Minor)
+        };
+        let names = if function.name.starts_with("kanjo.") { function.param_names } else { &[] };
+        let Some((name, _)) = names.iter().zip(args).find(is_misread) else { return Ok(()) };
+        let message = format!(
+            "{}: {name} must be a decimal amount, but comes from a column of smallest units",
+            function.name
+        );
+        Err(mismatch(message).hint("Convert it, as in kanjo.to_decimal(token, amount_minor)."))
+    }
+}
