@@ -10,8 +10,11 @@ import { Button, Loader, Modal, Stack, Text } from "@mantine/core";
 import { useDisclosure } from "@mantine/hooks";
 import type { UseQueryResult } from "@tanstack/react-query";
 import { Download, ShieldCheck, ShieldQuestion, ShieldX } from "lucide-react";
+import { use } from "react";
+import { KanjoContext } from "../app/connection";
 import { download } from "../app/format";
 import { useCommon } from "../app/i18n";
+import { withTokens } from "../app/proof-file";
 import { useSession } from "../app/session";
 import { Facts } from "./layout";
 import { isOutage, useErrorText } from "./states";
@@ -60,6 +63,11 @@ export function ProofMark({ query: { data, error }, covers }: MarkProps) {
   const isVerified = data && (!error || isOutage(error));
   const state = isVerified ? "verified" : isForged(error) ? "failed" : error ? "unavailable" : "checking";
   const [color, icon] = LOOKS[state];
+  const kanjo = use(KanjoContext);
+  async function save({ fact, at, file }: AnyProof) {
+    const text = kanjo ? await withTokens(kanjo, file) : stringify(file);
+    download(`${fact.kind}-${at.height}.proof.json`, "application/json", text);
+  }
   return (
     <span role={state === "failed" ? "alert" : undefined} aria-busy={state === "checking"}>
       <Button
@@ -93,13 +101,7 @@ export function ProofMark({ query: { data, error }, covers }: MarkProps) {
           {state === "verified" && data && (
             <>
               <ProofDetails proof={data} />
-              <Button
-                variant="default"
-                leftSection={<Download size={16} />}
-                onClick={() =>
-                  download(`${data.fact.kind}-${data.at.height}.proof.json`, "application/json", stringify(data.file))
-                }
-              >
+              <Button variant="default" leftSection={<Download size={16} />} onClick={() => save(data)}>
                 {t("proof.download")}
               </Button>
             </>

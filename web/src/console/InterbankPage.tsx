@@ -197,7 +197,8 @@ function Position({ token }: { token: ledger.TokenId }) {
 }
 
 export function InterbankPage() {
-  const [t, officer, [token, choice, pending]] = [useT(), useOfficer(), useTokenChoice("action")];
+  const [t, officer] = [useT(), useOfficer()];
+  const [token, choice, pending, hasNoToken] = useTokenChoice("action", { forOfficers: true });
   const actions = (
     <>
       {officer && <OfficerButton />}
@@ -206,7 +207,7 @@ export function InterbankPage() {
   );
   return (
     <ScopedPage
-      scope="read-all"
+      scope={hasNoToken ? "read-all" : "read-own"}
       title={t("interbank.title")}
       description={t("interbank.description")}
       actions={actions}

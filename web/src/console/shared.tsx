@@ -2,7 +2,7 @@
 
 import { reveal } from "@/app/format";
 import { useCommon } from "@/app/i18n";
-import { useLedger } from "@/app/queries";
+import { useIdentity, useLedger } from "@/app/queries";
 import { Loaded, useErrorText } from "@/components";
 import { type Codec, KanjoError, type Kanjo, ledger } from "@kanjo/sdk";
 import { Alert, Modal, type ModalProps, NativeSelect } from "@mantine/core";
@@ -38,9 +38,15 @@ export async function loadRecords<Table extends ledger.Record["table"]>(
 /** The number of tokens among which a page looks for one that has something to show. */
 const TOKENS_TRIED_MAX = 12;
 
-/** Lists the tokens, and finds the one that has most recently had a row of a kind. */
-async function loadTokens(kanjo: Kanjo, kind: "action" | "netting", options: Options) {
-  const tokens = await kanjo.get(listOf(ledger.TokenView), "tokens", {}, options);
+type Users = readonly ledger.UserId[];
+
+const hasOfficer = ({ authorities }: ledger.TokenView, users: Users) =>
+  authorities.some(({ role, holders }) => role !== "governor" && holders.some((it) => users.includes(it)));
+
+/** Lists the tokens, or those of some officers, and finds the one that has most recently had a row of a kind. */
+async function loadTokens(kanjo: Kanjo, kind: "action" | "netting", officers: Users | undefined, options: Options) {
+  const all = await kanjo.get(listOf(ledger.TokenView), "tokens", {}, options);
+  const tokens = officers ? all.filter((it) => hasOfficer(it, officers)) : all;
   // The first token pays for the ledger itself, and is rarely what an operator looks for.
   let latest = { token: (tokens[1] ?? tokens[0])?.id, time_ms: 0 };
   for (const { id } of tokens.slice(0, TOKENS_TRIED_MAX)) {
@@ -51,12 +57,18 @@ async function loadTokens(kanjo: Kanjo, kind: "action" | "netting", options: Opt
 }
 
 /**
- * Returns the chosen token, which the route remembers, the control that chooses it, and what to
- * show while there is none.
+ * Returns the chosen token, which the route remembers, the control that chooses it, what to show
+ * while there is none, and whether there is no choice. Without the scope `read-all`, a page
+ * `forOfficers` offers the tokens in which the viewer holds a role.
  */
-export function useTokenChoice(kind: "action" | "netting", { hasLabel = false } = {}) {
-  const [t, [search, setSearch], enabled] = [useT(), useSearchParams(), useHasScope("read-all")];
-  const query = useLedger(["token-choice", kind], (kanjo, options) => loadTokens(kanjo, kind, options), { enabled });
+export function useTokenChoice(kind: "action" | "netting", { hasLabel = false, forOfficers = false } = {}) {
+  const [t, [search, setSearch], readsAll] = [useT(), useSearchParams(), useHasScope("read-all")];
+  const [readsOwn, users] = [useHasScope("read-own"), useIdentity().data?.users];
+  const query = useLedger(
+    ["token-choice", kind],
+    (kanjo, options) => loadTokens(kanjo, kind, readsAll ? undefined : users, options),
+    { enabled: readsAll || (forOfficers && readsOwn) },
+  );
   // The default must not change under the viewer's hands.
   const initial = useRef<number>(undefined);
   // The route changes only after a delay, in which a form could be sent with the previous token.
@@ -74,7 +86,7 @@ export function useTokenChoice(kind: "action" | "netting", { hasLabel = false } 
       onChange={(event) => choose(event.target.value)}
     />
   );
-  return [token, control, <Loaded query={query}>{() => null}</Loaded>] as const;
+  return [token, control, <Loaded query={query}>{() => null}</Loaded>, query.data?.tokens.length === 0] as const;
 }
 
 export function Dialog(props: ModalProps) {

@@ -4,7 +4,7 @@
  * Text that users write is never taken for an id or a term, whatever it looks like.
  */
 
-import { formatDuration, formatNumber } from "@/app/format";
+import { formatDuration, formatNumber, type Unit } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
 import { useToken } from "@/app/queries";
 import { Account, Amount, Facts, Height, Id, routeOf, SafeText, Time } from "@/components";
@@ -15,8 +15,8 @@ import { createContext, type ReactNode, use, useState } from "react";
 import { Link } from "react-router";
 import { useT, useTerm } from "./i18n";
 
-/** If it is set, nothing is read from the node: tokens are known only from this genesis. */
-export const OfflineGenesis = createContext<ledger.Genesis | null>(null);
+/** If it is set, nothing is read from the node: only these tokens are known. */
+export const OfflineTokens = createContext<ReadonlyMap<number, Unit> | null>(null);
 
 /** Within an operation or record of contracts or bridges: the chain that its addresses are on. */
 const EvmChain = createContext<"own" | "foreign" | null>(null);
@@ -48,8 +48,8 @@ interface ValueProps {
 }
 
 function Units({ units, token }: { units: bigint; token?: number }) {
-  const [t, genesis] = [useT(), use(OfflineGenesis)];
-  const unit = token && genesis ? genesis.tokens[token - 1] : token;
+  const [t, known] = [useT(), use(OfflineTokens)];
+  const unit = token && known ? known.get(token) : token;
   return unit ? <Amount units={units} token={unit} /> : t("fields.units", { units: formatNumber(units) });
 }
 
@@ -73,8 +73,8 @@ export function Bytes({ digits }: { digits: string }) {
 }
 
 function NumberValue({ name, value }: { name: string; value: number }) {
-  const [language, genesis] = [useLanguage(), use(OfflineGenesis)];
-  if (TOKENS.has(name)) return genesis ? (genesis.tokens[value - 1]?.symbol ?? `#${value}`) : <TokenLink id={value} />;
+  const [language, known] = [useLanguage(), use(OfflineTokens)];
+  if (TOKENS.has(name)) return known ? (known.get(value)?.symbol ?? `#${value}`) : <TokenLink id={value} />;
   if (DURATIONS.has(name)) return formatDuration(value, language);
   if (name === "chain_id") return value;
   if (name === "at_ms" && value === 0) return "—";
@@ -85,7 +85,7 @@ function NumberValue({ name, value }: { name: string; value: number }) {
 }
 
 function TextValue({ name, value }: { name: string; value: string }) {
-  const [term, isOffline, chain] = [useTerm(), use(OfflineGenesis) !== null, use(EvmChain)];
+  const [term, isOffline, chain] = [useTerm(), use(OfflineTokens) !== null, use(EvmChain)];
   if (chain && EVM_BYTES.has(name)) return <Bytes digits={value} />;
   if (FREE_TEXT.has(name)) return <SafeText>{value}</SafeText>;
   if (chain && value.startsWith("0x"))

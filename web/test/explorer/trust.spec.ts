@@ -156,6 +156,31 @@ test("a proof file is checked without the node", async ({ page, node }) => {
   await expect(marks(page, "failed")).toContainText("another ledger");
 });
 
+test("a proof file names a token that is not in the genesis only as far as it proves it", async ({ page, node }) => {
+  const { operator } = node;
+  await operator.createToken({ symbol: "USD", name: "Dollar", decimals: 2, policy: {} });
+  const cafe = await node.customer("Cafe", "0");
+  await operator.issue({ to: operator.wallet, amount: "20", token: "USD" });
+  const { id } = await operator.pay({ to: cafe.wallet, amount: "12.50", token: "USD" });
+  await page.goto(`/#/transactions/${id}`);
+  await marks(page, "verified").click();
+  const saved = page.waitForEvent("download");
+  await page.getByRole("button", { name: "Download proof" }).click();
+  const proof = readFileSync(await (await saved).path(), "utf8");
+  await page.keyboard.press("Escape");
+  await node.stop();
+
+  await page.getByRole("link", { name: "Check a proof" }).click();
+  const input = page.getByRole("main").locator("input[type=file]");
+  const content = page.getByRole("region", { name: "What it proves" });
+  await input.setInputFiles(json("payment.json", proof));
+  await expect(content).toContainText("12.50 USD");
+  await expect(marks(page, "verified")).toContainText("A payee at another bank");
+  await input.setInputFiles(json("forged.json", proof.replace('"USD"', '"EUR"')));
+  await expect(content).toContainText("1,250");
+  await expect(content).not.toContainText("EUR");
+});
+
 test("a node with credentials asks for a key, and a customer's key shows only its own", async ({ page, node }) => {
   const { aiko, cafe } = await pay(node);
   const leg = { amount: "3", token: "JPY" };

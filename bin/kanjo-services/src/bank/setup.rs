@@ -130,8 +130,8 @@ pub struct CompanyArgs {
 #[command(after_help = "Example:\n  \
     kanjo bank serve --data ./link --passphrase-file secret.txt \\\n    \
     --node https://10.0.0.1:8480,https://10.0.0.2:8480 --api-key-file node.key\n\n\
-    The credential for the nodes needs the scopes submit and read-all. The passphrase unlocks the\n\
-    key files, or is the PIN of the token.")]
+    The credential for the nodes needs the scopes submit and read-own, for the issuer and for each\n\
+    company. The passphrase unlocks the key files, or is the PIN of the token.")]
 pub struct ServeArgs {
     #[command(flatten)]
     data: DataArg,

@@ -218,8 +218,8 @@ pub struct RunArgs {
         default_missing_value = "masked")]
     ring: Option<RingParticipation>,
     /// The bank's deposit token. The terminal then records what the bank owes for its customers'
-    /// payments to other banks, and confirms what rounds have paid to it. This needs the scope
-    /// read-all.
+    /// payments to other banks, and confirms what rounds have paid to it. The terminal's user
+    /// must own the bank's settlement wallets, or hold a role of the token.
     #[arg(long, value_name = "SYMBOL")]
     deposit_token: Option<TokenRef>,
     #[command(flatten)]

@@ -215,3 +215,107 @@ fn only_a_valid_name_from_the_sponsor_is_recorded_and_lost_names_are_published_a
     fixture.run_ok("attribute erase shop payee_name");
     assert_eq!(name()["status"], "unregistered");
 }
+
+/// Starts a ledger with two banks. Alice has 987.65 NUSD at north, which charges a fee, and bob has
+/// 543.21 SUSD at south.
+fn with_two_banks() -> Fixture {
+    let fixture = Fixture::with(&["north", "south", "alice", "bob", "cleo"]);
+    for (symbol, bank, options) in [
+        ("NUSD", "north", "--reversible 7d --fee-flat 0.10 --fee-to north"),
+        ("SUSD", "south", "--reversible 7d"),
+        ("CASH", "operator", "--charter none"),
+    ] {
+        let issuer = format!("--issuer {bank} --as operator {options}");
+        fixture.run_ok(&format!("token create {symbol} --name {bank} --decimals 2 {issuer}"));
+    }
+    for (bank, tokens) in [("north", "NUSD SUSD"), ("south", "SUSD NUSD")] {
+        let terms = format!("--mode netting --settlement-token CASH --wallet {bank}");
+        fixture.run_ok(&format!("interbank agree {tokens} --limit 500 {terms}"));
+    }
+    fixture.run_ok("token issue NUSD alice 987.65");
+    fixture.run_ok("token issue SUSD bob 543.21");
+    fixture
+}
+
+/// Checks a proof with a home directory that knows no token.
+fn check_as_stranger(fixture: &Fixture, options: &str) -> String {
+    let mut command = std::process::Command::new(kanjo_testing::binaries::kanjo());
+    command.args("--home none proof check --genesis ledger/genesis.json".split(' '));
+    let output = command.args(options.split(' ')).current_dir(fixture.dir()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_proof_of_a_payment_between_banks_names_both_tokens_and_no_balance() {
+    let fixture = with_two_banks();
+    let path = fixture.dir().join("tx.proof");
+    let read = || serde_json::from_slice::<Value>(&std::fs::read(&path).unwrap()).unwrap();
+    let payee_symbols = || {
+        let checked: Value =
+            serde_json::from_str(&check_as_stranger(&fixture, "tx.proof --json")).unwrap();
+        column(&checked["movements"], "payee_symbol")
+    };
+    let paid = fixture.json("pay alice bob 12.50 --token NUSD");
+    let both = ["paid 12.50 NUSD from alice", "received as 12.50 SUSD at another bank"];
+    assert_proves(&fixture, &paid, "", &both);
+    assert_eq!(payee_symbols(), json!(["SUSD"]));
+    let mut file = read();
+    assert!(!file.to_string().contains("balance_minor"));
+    let earlier = file["payees"].take();
+    file["payees"] = json!([earlier[0]]);
+    std::fs::write(&path, file.to_string()).unwrap();
+    assert_eq!(payee_symbols(), json!([null]));
+    assert!(check_as_stranger(&fixture, "tx.proof").contains("A payee at another bank gets"));
+
+    let refund = fixture.json(&format!("refund {} 2", id(&paid["sent"], "id")));
+    assert_proves(&fixture, &refund, "", &["refunded 2.00 SUSD", "received as 2.00 NUSD"]);
+    let hold = fixture.json("hold create alice bob 4 --token NUSD");
+    let capture = fixture.json(&format!("hold capture {}", id(&hold, "pending")));
+    assert_proves(&fixture, &capture, "", &["captured 4.00 NUSD", "received as 4.00 SUSD"]);
+
+    // Cleo holds a second token, so only her bank shows what she got.
+    fixture.run_ok("wallet bank cleo SUSD");
+    fixture.run_ok("token issue CASH cleo 1");
+    let split = fixture.json("split alice 9 --token NUSD --to bob=6 --to cleo=remainder");
+    assert_proves(&fixture, &split, "", &["received as 6.00 SUSD", "received as 3.00 SUSD"]);
+    // What bob held before a payment says nothing about it.
+    let mut file = read();
+    file["payees"] = earlier;
+    std::fs::write(&path, file.to_string()).unwrap();
+    assert_eq!(payee_symbols(), json!([null, null]));
+    let local = fixture.json("pay bob cleo 1 --token SUSD");
+    assert!(!assert_proves(&fixture, &local, "", &["paid 1.00 SUSD"]).contains("another bank"));
+    assert_eq!(payee_symbols(), json!(["SUSD"]));
+
+    fixture.run_ok("statement alice --token NUSD --proof s.proof");
+    let alice = id(&fixture.json("wallet show alice"), "id").to_owned();
+    let expect = format!("s.proof --expect statement:{alice}/NUSD/..");
+    let statement = check_as_stranger(&fixture, &expect);
+    assert!(statement.contains("-12.50 NUSD") && statement.contains("(12.50 SUSD at its bank)"));
+
+    assert_reversals_are_proven(&fixture, id(&paid["sent"], "id"), id(&local["sent"], "id"));
+}
+
+/// Reverses parts of a payment between banks and of one within south, and checks their proofs.
+fn assert_reversals_are_proven(fixture: &Fixture, crossing: &str, local: &str) {
+    let prove = |transaction: &str, token: &str, expected: &str| {
+        let verified = "--out r.proof --genesis ledger/genesis.json";
+        fixture.run_ok(&format!("proof reversal {transaction} --token {token} {verified}"));
+        let text =
+            check_as_stranger(fixture, &format!("r.proof --expect reversal:{transaction}/4"));
+        assert!(text.contains(expected), "{expected}\n{text}");
+    };
+    let reverse = |options: String| {
+        fixture.run_ok(&format!("reverse {options} --token SUSD --reason ERROR"));
+    };
+    prove(crossing, "NUSD", "there is no row of Reversals");
+    reverse(format!("{crossing} --amount 3"));
+    for token in ["NUSD", "SUSD"] {
+        prove(crossing, token, "3.00 SUSD of it went back to another bank");
+    }
+    reverse(local.to_owned());
+    prove(local, "SUSD", "1.00 SUSD reversed of what wallet");
+    reverse(format!("{local} --reinstate"));
+    prove(local, "SUSD", "nothing stands reversed");
+}

@@ -5,16 +5,21 @@
 //! |---|---|---|---|
 //! | tokens, their roles and freezes, memberships, zones, bridges | all | all | all |
 //! | other built-in tables, transactions | those that concern its users | all | all |
+//! | the rows and operations of one token | all, for an officer | all | all |
 //! | a user table's rows, and operations that hold them | with SELECT | with SELECT | all |
 //!
+//! An *officer* holds a role of a token: see [`Viewer::may_read_token`].
 //! A credential can also name zones, whose rows it then reads: see [`Viewer::may_read_zone`].
 //!
 //! # Invariants
 //! - The rule is pure, and judges old versions by the current grants.
-//! - Each table and operation declares in `kanjo-types` what [`Reach::Own`] sees of it. Whatever
-//!   its declaration does not permit is hidden.
+//! - Each table and operation declares in `kanjo-types` what [`Reach::Own`] sees of it, and
+//!   `officers.rs` says to which token it belongs. Whatever these do not permit is hidden.
 
+mod officers;
 mod zones;
+
+pub use officers::token_of_row;
 
 use kanjo_types::money::{Condition, ReversalEvidence, Role, Scope};
 use kanjo_types::record::{Audience, KeyVisibility, Record, RowKey, Table};
@@ -38,6 +43,25 @@ pub trait Rows {
     /// Returns the client of the zone with this name. Only viewers with zones need it.
     fn zone(&self, _name: &str) -> Option<ClientId> {
         None
+    }
+
+    /// Returns the user that a token names as its issuer.
+    fn issuer(&self, token: TokenId) -> Option<UserId> {
+        let found = self.record(Table::Tokens, RowKey::token(token))?;
+        if let Record::Token(it) = &*found { Some(it.issuer) } else { None }
+    }
+
+    /// Returns whether one of `users` is an officer of a token. As in the ledger, a role that has
+    /// never been granted is the issuer's.
+    fn has_officer(&self, token: TokenId, users: &[UserId]) -> bool {
+        let is_issuer = self.issuer(token).is_some_and(|it| users.contains(&it));
+        officers::OFFICER_ROLES.into_iter().any(|role| {
+            let key = RowKey::authority(Scope::Token(token), role);
+            match self.record(Table::Authorities, key).as_deref() {
+                Some(Record::Authority(it)) => it.holders.iter().any(|user| users.contains(user)),
+                _ => is_issuer,
+            }
+        })
     }
 }
 
@@ -121,16 +145,8 @@ impl Viewer<'_> {
     /// Returns whether the client may read the position of the bank that issues `token`. `wallets`
     /// are the settlement wallets of its agreements.
     #[must_use]
-    pub fn may_read_position(
-        self,
-        rows: &dyn Rows,
-        token: TokenId,
-        issuer: UserId,
-        wallets: &[WalletId],
-    ) -> bool {
-        let audience = ViewerAudience { viewer: self, rows };
-        self.may_read_user(issuer)
-            || audience.holds(Scope::Token(token), Role::Issuer)
+    pub fn may_read_position(self, rows: &dyn Rows, token: TokenId, wallets: &[WalletId]) -> bool {
+        self.may_read_token(rows, token)
             || (!wallets.is_empty() && wallets.iter().all(|it| self.owns(rows, *it)))
     }
 
@@ -158,7 +174,11 @@ impl Viewer<'_> {
             }
             _ if self.reads_ledger() => true,
             KeyVisibility::Public => true,
-            KeyVisibility::Content => by_content(),
+            KeyVisibility::Content => {
+                by_content()
+                    || table == Table::InterbankAgreements
+                        && self.may_read_agreements(rows, from, to)
+            }
             KeyVisibility::User => is_user(),
             KeyVisibility::UserOrContent => is_user() || by_content(),
             KeyVisibility::Wallet => is_owner(),
@@ -178,7 +198,9 @@ impl Viewer<'_> {
     pub fn may_read_key(self, rows: &dyn Rows, table: Table, key: RowKey) -> bool {
         // A custodian reads the attributes that it keeps for other users.
         let kept = || rows.record(table, key).is_some_and(|it| self.may_read(rows, &it));
-        self.may_read_range(rows, table, key, key) || table == Table::Attributes && kept()
+        self.may_read_range(rows, table, key, key)
+            || table == Table::Attributes && kept()
+            || self.reads_token_in(rows, table, key)
     }
 
     /// Returns whether the client may read a version of a row.
@@ -188,7 +210,10 @@ impl Viewer<'_> {
             return self.may_select(rows, row.relation);
         }
         let audience = ViewerAudience { viewer: self, rows };
-        self.reads_ledger() || record.is_also_shown_to(&audience) || record.concerns(&audience)
+        self.reads_ledger()
+            || record.is_also_shown_to(&audience)
+            || record.concerns(&audience)
+            || self.reads_token_of(rows, record)
     }
 
     /// Returns whether the client may know of a transaction that wrote the rows `written`. What it
@@ -206,7 +231,10 @@ impl Viewer<'_> {
                 Record::Row(row) => self.may_select(rows, row.relation),
                 // A user knows of its suspension, but may not read the row with the reason.
                 Record::Suspension(it) => self.is(it.user),
-                _ => record.concerns(&ViewerAudience { viewer: self, rows }),
+                _ => {
+                    record.concerns(&ViewerAudience { viewer: self, rows })
+                        || self.reads_token_of(rows, record)
+                }
             })
     }
 
@@ -238,14 +266,19 @@ impl Viewer<'_> {
             Disclosure::Nothing => true,
         };
         let audience = ViewerAudience { viewer: self, rows };
-        is_permitted && (self.reads_ledger() || is_signer() || operation.names(&audience))
+        let is_officer = || {
+            officers::token_of_operation(rows, operation)
+                .is_some_and(|it| self.may_read_token(rows, it))
+        };
+        is_permitted
+            && (self.reads_ledger() || is_signer() || operation.names(&audience) || is_officer())
     }
 
     /// Returns whether the client may read all wallet states in the evidence for a reversal, and so
     /// their postings.
     #[must_use]
     pub fn may_read_evidence(self, rows: &dyn Rows, evidence: &ReversalEvidence) -> bool {
-        evidence.states.iter().all(|it| self.may_read_wallet(rows, it.state.wallet))
+        evidence.states.iter().all(|it| self.may_read_state(rows, it.state.wallet, it.state.token))
     }
 
     /// Returns the index of the first operation with a condition on something that neither the
@@ -268,15 +301,20 @@ impl Viewer<'_> {
         let is_forbidden = |condition: &Condition, agreeing: &[UserId]| {
             let users = users_with(agreeing);
             match *condition {
-                Condition::BalanceAtLeast { wallet, .. }
-                | Condition::BalanceAtMost { wallet, .. }
-                | Condition::StateIs { wallet, .. } => {
-                    !self.reads_ledger() && rows.owner(wallet).is_none_or(|it| !users.contains(&it))
+                Condition::BalanceAtLeast { wallet, token, .. }
+                | Condition::BalanceAtMost { wallet, token, .. }
+                | Condition::StateIs { wallet, token, .. } => {
+                    rows.owner(wallet).is_none_or(|it| !users.contains(&it))
+                        && !self.may_read_token(rows, token)
                 }
                 Condition::UserIs { user, .. } => !self.reads_ledger() && !users.contains(&user),
                 Condition::RowIs { relation, .. } => is_hidden(relation, &users, true),
-                Condition::Unchanged { table, .. } => {
-                    !self.reads_ledger() && table != Table::Tokens
+                Condition::Unchanged { table, from, to, .. } => {
+                    // An officer's draft of new terms or holders has a condition on their row.
+                    let is_role = table == Table::Authorities && officers::is_token_role(from);
+                    let is_readable =
+                        from == to && (is_role || self.reads_token_in(rows, table, from));
+                    !self.reads_ledger() && table != Table::Tokens && !is_readable
                 }
                 _ => false,
             }

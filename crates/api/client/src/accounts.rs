@@ -2,11 +2,24 @@
 
 use crate::client::Client;
 use crate::error::ClientError;
+use kanjo_api::BalanceView;
 use kanjo_api::accounts::{AccountQuery, UserPage, WalletPage};
 use kanjo_api::payee_name::{PAYEE_NAMES_PATH, PayeeName, PayeeNameOpening, PublishedName};
-use kanjo_types::WalletId;
+use kanjo_types::{TokenId, WalletId};
 
 impl Client {
+    /// Fetches a wallet's balance in one token, which the token's officers may read too.
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `unknown_state` if the wallet has never held the token.
+    pub fn wallet_balance(
+        &self,
+        wallet: WalletId,
+        token: TokenId,
+    ) -> Result<BalanceView, ClientError> {
+        self.transport.get_json(&format!("/v1/wallets/{wallet}/balances/{token}"))
+    }
+
     /// Fetches the name that the sponsor of a wallet's owner attests.
     ///
     /// # Errors

@@ -2,7 +2,7 @@
 
 use crate::schema;
 use kanjo_types::interbank::{InterbankFlow, InterbankTerms};
-use kanjo_types::{Amount, SignedAmount, TokenId};
+use kanjo_types::{Amount, SignedAmount, TokenId, UserId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -49,6 +49,10 @@ pub struct AgreementView {
     /// The other bank's terms; null if it has set none.
     #[schema(value_type = Option<schema::InterbankTerms>)]
     pub other_terms: Option<InterbankTerms>,
+    /// The owner of the other bank's settlement wallet, who has signed those terms.
+    #[schema(value_type = Option<schema::UserId>)]
+    #[serde(default)]
+    pub other_wallet_owner: Option<UserId>,
     /// What this bank has on hold for the other, and may owe it beyond the other's limit.
     #[schema(value_type = schema::Amount)]
     #[serde(rename = "prefunded_minor")]

@@ -168,7 +168,7 @@ fn position_of(session: &Session, token: TokenId) -> CliResult<InterbankPosition
 }
 
 /// Returns the proven terms that the bank of `token` has set for `other`. Without the scope
-/// `read-all`, only the owner of their settlement wallet finds them.
+/// `read-all`, only the token's officers and the owner of their settlement wallet find them.
 fn terms_of(
     session: &Session,
     token: TokenId,

@@ -80,7 +80,9 @@ impl Approvers {
         let further = action.required_further_roles(&token.policy, credit_limit(session, action)?);
         rules.extend(further.iter().map(|role| crate::roles::holders(&token, *role)));
         if let Some(wallet) = action.consenting_wallet() {
-            rules.push(ApprovalRule::any_of(vec![session.client.wallet(wallet)?.owner]));
+            // A role does not show who owns a wallet. The ledger awaits that user all the same.
+            let owner = session.client.wallet(wallet).optional()?.map(|it| it.owner);
+            rules.push(ApprovalRule::any_of(Vec::from_iter(owner)));
         }
         Ok(Self(rules))
     }
@@ -346,7 +348,9 @@ pub fn print_action_status(
             let is_own = approvers.0.iter().skip(1).all(|rule| rule.missing(agreed) == 0);
             let role = if is_own { record.action.role().name() } else { "approval" };
             say!("  signers {count} of {threshold} required: {}", names(agreed));
-            say!("  needs   another {role} by {}: {}", utc(record.expires_ms), names(&open));
+            let awaited =
+                if open.is_empty() { "the wallet's owner".to_owned() } else { names(&open) };
+            say!("  needs   another {role} by {}: {awaited}", utc(record.expires_ms));
             let first = open.first().map(|user| session.user_label(*user));
             Ok(first.map(|first| format!("action approve {id} --as {first}")))
         }

@@ -113,7 +113,7 @@ pub fn access_of(client: &Client, user: UserId) -> CliResult<Access> {
     let view = client.user(user).map_err(|error| {
         if error.is_not_found() {
             CliError::new("unknown_user", format!("there is no user {user} on this ledger"))
-                .hint("register it: kanjo user create NAME --key KEY")
+                .hint("check that your credential is for this user, or register it: kanjo user create NAME --key KEY")
         } else {
             error.into()
         }
@@ -246,7 +246,7 @@ pub fn submit_tracked(
 
 /// Chooses a signer: the user named with `--as`, or else the first of `candidates` who owns a key
 /// given with `--key` (without `--key`, a key in the home directory). A draft falls back to the
-/// first candidate.
+/// first candidate. Those that the credential does not read, such as other officers, are skipped.
 pub fn pick_signer(
     ctx: &Context,
     session: &Session,
@@ -259,8 +259,16 @@ pub fn pick_signer(
     }
     let given =
         sign.keys.iter().map(|key| Ok(ctx.key(key)?.public())).collect::<CliResult<Vec<_>>>()?;
+    let (mut first, mut unknown) = (None, None);
     for user in candidates {
-        let access = access_of(&session.client, *user)?;
+        let access = match access_of(&session.client, *user) {
+            Err(error) if error.code == "unknown_user" => {
+                unknown.get_or_insert(error);
+                continue;
+            }
+            found => found?,
+        };
+        first.get_or_insert(*user);
         let is_available = |key: &PublicKey| {
             if given.is_empty() {
                 ctx.home.keys().find(key).is_ok_and(|found| found.is_some())
@@ -272,10 +280,10 @@ pub fn pick_signer(
             return Ok(*user);
         }
     }
-    if sign.draft.is_some()
-        && let Some(first) = candidates.first()
-    {
-        return Ok(*first);
+    match (first, unknown) {
+        (Some(first), _) if sign.draft.is_some() => return Ok(first),
+        (None, Some(unknown)) => return Err(unknown),
+        _ => {}
     }
     let who: Vec<String> = candidates.iter().map(|user| session.user_label(*user)).collect();
     Err(CliError::new(

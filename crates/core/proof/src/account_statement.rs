@@ -280,6 +280,9 @@ impl VerifiedStatement {
                 Side::Debit => write!(f, "-{amount}, {kind} to {other}")?,
                 Side::Credit => write!(f, "+{amount}, {kind} from {other}")?,
             }
+            if let Some(token) = other.other_token() {
+                write!(f, " ({} at its bank)", money(token, posting.amount))?;
+            }
             posting.value_date.map_or(Ok(()), |date| write!(f, ", value date {date}"))?;
             if !posting.reference.is_empty() {
                 write!(f, ", {:?}", posting.reference)?;

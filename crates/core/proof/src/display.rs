@@ -540,7 +540,13 @@ fn write_freeze(f: &mut Formatter<'_>, record: &FreezeRecord) -> fmt::Result {
 
 fn write_reversal(f: &mut Formatter<'_>, record: &ReversalRecord) -> fmt::Result {
     let ReversalRecord { original, token, action, .. } = record;
-    write!(f, "payments of transaction {original} reversed in token {token} by action {action}")
+    write!(f, "payments of transaction {original} reversed in token {token} by action {action}")?;
+    write_phrases(f, &[is_reinstated(record).then(|| "and all reinstated".to_owned())])
+}
+
+/// Returns whether all that was reversed of a transaction stands again.
+pub(crate) fn is_reinstated(record: &ReversalRecord) -> bool {
+    record.moves.iter().all(|it| it.taken == Amount::ZERO && it.given == Amount::ZERO)
 }
 
 fn write_claim(f: &mut Formatter<'_>, claim: &ClaimRecord, money: MoneyFormat<'_>) -> fmt::Result {

@@ -1,7 +1,9 @@
 //! The statement that a verified proof establishes, as structured data and as human-readable text.
 
 use crate::account_statement::VerifiedStatement;
-use crate::display::{MoneyFormat, ReasonLine, RecordLine, RowKeyLine, StateLine, smallest_units};
+use crate::display::{
+    MoneyFormat, ReasonLine, RecordLine, RowKeyLine, StateLine, is_reinstated, smallest_units,
+};
 use crate::light_client::VerifiedHeader;
 use crate::proof::TokenRange;
 use crate::ranges::VerifiedRange;
@@ -106,6 +108,8 @@ pub enum Fact {
         ranges: Vec<VerifiedRange>,
     },
     /// The transaction is in the ledger and was reversed, or was followed by a reversal's clawback.
+    /// The reversal's `moves` say how much of it: that can be a part, or nothing after a
+    /// reinstatement.
     Reversal {
         /// The final header of the block that contains the transaction.
         original_at: VerifiedHeader,
@@ -166,6 +170,12 @@ impl Fact {
                     RowKeyLine(*table, *key)
                 )
             }
+            Self::Absence { table: table @ Table::Reversals, key } => write!(
+                f,
+                "there is no {}\n  the key covers one transaction and one token that its payees \
+                 got; between banks, that is not the payer's token",
+                RowKeyLine(*table, *key)
+            ),
             Self::Absence { table, key } => {
                 write!(f, "there is no {}", RowKeyLine(*table, *key))
             }
@@ -218,26 +228,41 @@ impl Fact {
                     reversal.token, action.id
                 )?;
                 write!(f, "\n  reason  {}", ReasonLine(&action.reason))?;
-                for moved in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
-                    write_move(f, moved, &|amount| money(reversal.token, amount))?;
-                }
-                write_rest(f, reversal.moves.len())
+                write_moves(f, reversal, money)
             }
         }
     }
 }
 
-fn write_move(
+/// Writes how much of the transaction stands reversed. The record does not say who had the money.
+fn write_moves(
     f: &mut fmt::Formatter<'_>,
-    moved: &ReversalMove,
-    money: &dyn Fn(Amount) -> String,
+    reversal: &ReversalRecord,
+    money: MoneyFormat<'_>,
 ) -> fmt::Result {
-    let ReversalMove { wallet, taken, given, .. } = moved;
-    if taken.0 > 0 {
-        write!(f, "\n  {} taken from wallet {wallet}", money(*taken))?;
+    if is_reinstated(reversal) {
+        return write!(f, "\n  all of that was reinstated: nothing stands reversed");
     }
-    if given.0 > 0 {
-        write!(f, "\n  {} given to wallet {wallet}", money(*given))?;
+    let money = |amount| money(reversal.token, amount);
+    for ReversalMove { wallet, taken, given } in reversal.moves.iter().take(ROWS_SHOWN_MAX) {
+        for (amount, verb) in [(taken, "received"), (given, "paid")] {
+            if *amount > Amount::ZERO {
+                write!(f, "\n  {} reversed of what wallet {wallet} {verb}", money(*amount))?;
+            }
+        }
+    }
+    write_rest(f, reversal.moves.len())?;
+    // A payer at another bank has no move in this token.
+    let add = |(taken, given): (u128, u128), it: &ReversalMove| {
+        (taken.saturating_add(it.taken.0), given.saturating_add(it.given.0))
+    };
+    let (taken, given) = reversal.moves.iter().fold((0, 0), add);
+    if let crossed @ 1.. = taken.saturating_sub(given) {
+        let crossed = money(Amount(crossed));
+        write!(f, "\n  {crossed} of it went back to another bank, at par in that bank's token")?;
+    }
+    if given > 0 {
+        write!(f, "\n  this does not show whether all was recovered, or a claim remains")?;
     }
     Ok(())
 }

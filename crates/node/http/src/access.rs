@@ -20,10 +20,12 @@ use kanjo_limits::FairSemaphore;
 use kanjo_node_data::query::reader::Reader;
 use kanjo_node_data::query::rows::{LedgerRows, WithWrittenItems};
 use kanjo_node_engine::pipeline::admission::decode_or_authenticate;
-use kanjo_types::record::{RowKey, Table};
+use kanjo_types::journal::all_postings;
+use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::Entry;
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{Refusal, TransactionBody, WalletId};
+use kanjo_types::{Refusal, TokenId, TransactionBody, WalletId};
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -238,6 +240,52 @@ impl Caller {
         Ok(())
     }
 
+    /// Checks that the client may get a proof of the state of a range of keys, which shows the keys
+    /// of neighbouring rows. Those of a balance name its wallet's other tokens, so the officers of
+    /// its token do not get it.
+    pub(super) fn check_state_proof(
+        &self,
+        api: &Api,
+        table: Table,
+        from: RowKey,
+        to: RowKey,
+    ) -> Result<(), ApiError> {
+        let is_hidden = self.ask(api, |viewer, rows| match table {
+            Table::InterbankAgreements => !viewer.may_read_agreements(rows, from, to),
+            _ if has_secret_keys(table) => !viewer.reads_ledger(),
+            _ => {
+                !viewer.may_read_range(rows, table, from, from)
+                    && viewer.may_read_key(rows, table, from)
+            }
+        });
+        if is_hidden {
+            return Err(forbidden(
+                "A proof of this state names other users or tokens, and needs the scope read-all. \
+                 Prove a version of the row instead, with the parameter `version`.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Checks that the client may read all that concerns a token.
+    pub(super) fn check_token(&self, api: &Api, token: TokenId) -> Result<(), ApiError> {
+        let message = "This needs the scope read-all, or a credential for a user who holds a role \
+            of the token.";
+        let is_permitted = self.ask(api, |viewer, rows| viewer.may_read_token(rows, token));
+        is_permitted.then_some(()).ok_or_else(|| forbidden(message))
+    }
+
+    /// Checks that the client may read a wallet's balance and journal in one token.
+    pub(super) fn check_state(
+        &self,
+        api: &Api,
+        wallet: WalletId,
+        token: TokenId,
+    ) -> Result<(), ApiError> {
+        let is_permitted = self.ask(api, |viewer, rows| viewer.may_read_state(rows, wallet, token));
+        is_permitted.then_some(()).ok_or_else(|| unknown_row(Table::Wallets).withheld())
+    }
+
     pub(super) fn check_wallet(&self, api: &Api, wallet: WalletId) -> Result<(), ApiError> {
         self.check_key(api, Table::Wallets, RowKey::wallet(wallet))
     }
@@ -254,9 +302,20 @@ impl Caller {
         let succeeded = entry.result.is_ok();
         self.ask(api, |viewer, rows| {
             let with_items = WithWrittenItems { rows, written: &entry.rows };
-            let may_read = |it| viewer.may_read_operation(&with_items, body, succeeded, it);
+            let incoming = match written().any(|it| matches!(it, Record::Interbank(_))) {
+                true => viewer.incoming_payments(
+                    rows,
+                    body,
+                    &all_postings(&body.operations, &entry.stored_postings),
+                ),
+                false => BTreeSet::new(),
+            };
+            let may_read = |(index, it)| {
+                viewer.may_read_operation(&with_items, body, succeeded, it)
+                    || incoming.contains(&index)
+            };
             viewer.may_know_of(rows, body, written()).then(|| Visible {
-                operations: body.operations.iter().map(may_read).collect(),
+                operations: (0u32..).zip(&body.operations).map(may_read).collect(),
                 rows: written().map(|record| viewer.may_read(rows, record)).collect(),
             })
         })

@@ -1,5 +1,6 @@
 //! The books of a token: its chart and closes, the trial balance, and accruals.
 
+use super::access::Caller;
 use super::extract::Query;
 use super::journal::{STATE_SCANS, too_large, unit_of};
 use super::limits::{CancelOnDrop, caller, run_blocking};
@@ -18,6 +19,8 @@ use kanjo_api::books::{
 };
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
 use kanjo_api::{PAGE_MAX, TokenRef, schema};
+use kanjo_auth::Principal;
+use kanjo_auth::policy::Viewer;
 use kanjo_http::ApiError;
 use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_limits::FairSemaphore;
@@ -64,9 +67,11 @@ pub(super) struct TokenQuery {
     responses((status = 200, body = BooksView, description = "The books."), (status = 404)))]
 pub(super) async fn books(
     State(api): State<Arc<Api>>,
+    client: Caller,
     Query(query): Query<TokenQuery>,
 ) -> ApiResult<BooksView> {
     let TokenUnit { id: token, symbol, .. } = unit_of(&api, &query.token)?;
+    client.check_token(&api, token)?;
     let read = |rows: &mut TrackedReader<'_>| {
         let books = rows.get::<BooksRecord>(RowKey::token(token)).ok_or_else(no_books)?;
         let closes = rows.rows_of_token::<CloseRecord>(token).into_iter().rev().take(PAGE_MAX);
@@ -126,6 +131,7 @@ struct Totals {
 /// Sums the accounts of a token, backwards from the present.
 async fn sum_accounts(
     api: &Api,
+    client: &Principal,
     token: TokenId,
     query: TrialBalanceQuery,
     books: Option<BooksRecord>,
@@ -136,22 +142,26 @@ async fn sum_accounts(
         true => Some(HISTORY_SCANS.acquire(&caller()).await),
         false => None,
     };
-    let memory_bytes = api.trial_balance_bytes;
+    let (memory_bytes, principal) = (api.trial_balance_bytes, client.clone());
     let start = move || {
         let (cutoff, time_ms) = cutoff(&reader, &query, books.as_ref())?;
         let is_over = query.date.is_some_and(|date| time_ms >= date.end_ms(&cutoff.zone));
         let (point, default) =
             ((cutoff.height, time_ms, is_over), books.map(|it| it.default_category));
-        Ok((point, TrialScan::new(&reader, token, cutoff, default, memory_bytes)))
+        Ok((
+            point,
+            TrialScan::new(&reader, principal.viewer(), token, cutoff, default, memory_bytes),
+        ))
     };
     let ((height, time_ms, is_over), mut scan) = run_blocking(&STATE_SCANS, start).await?;
     let mut is_scanning = true;
     while is_scanning {
         wait_final(api, scan.sums.newest_height()).await?;
         let (reader, cancellation, held) = (api.reader.clone(), request.0.clone(), permit);
+        let principal = client.clone();
         let pass = move || {
             scan.roll_back(&reader, &cancellation)?;
-            Ok((scan.next_pass(&reader), scan, held))
+            Ok((scan.next_pass(&reader, principal.viewer()), scan, held))
         };
         (is_scanning, scan, permit) = run_blocking(&STATE_SCANS, pass).await?;
     }
@@ -162,7 +172,8 @@ async fn sum_accounts(
 /// Returns the trial balance of a token: the balances of all its accounts, summed by category and
 /// rolled up by the tree. Debits equal credits. With a date, it has the entries up to that value
 /// date and the categories of that date; the node then reads all blocks since. If they are pruned,
-/// it returns the trial balance that the close of that date has recorded.
+/// it returns the trial balance that the close of that date has recorded. Labels that the client
+/// may not read do not subdivide it.
 #[utoipa::path(get, path = "/v1/trial-balance", tag = "journal", operation_id = "get_trial_balance",
     params(
         ("token" = Option<TokenRef>, Query, description = "The token; by default token 1."),
@@ -173,15 +184,17 @@ async fn sum_accounts(
     responses((status = 200, body = TrialBalance, description = "The trial balance."), (status = 404), (status = 410), (status = 422)))]
 pub(super) async fn trial_balance(
     State(api): State<Arc<Api>>,
+    client: Caller,
     Query(query): Query<TrialBalanceQuery>,
 ) -> ApiResult<TrialBalance> {
     let TokenUnit { id: token, symbol, decimals, .. } = unit_of(&api, &query.token)?;
+    client.check_token(&api, token)?;
     let (date, asked_height) = (query.date, query.height);
     let read =
         |rows: &mut TrackedReader<'_>| Ok(rows.get::<BooksRecord>(RowKey::token(token)).cloned());
     let books = read_final(&api, read).await?;
     let has_books = books.is_some();
-    let computed = sum_accounts(&api, token, query, books).await;
+    let computed = sum_accounts(&api, &client.0, token, query, books).await;
     let read = |rows: &mut TrackedReader<'_>| {
         let closes = rows.ledger.auxiliary(Table::Closes);
         let row = date.and_then(|date| closes.get(&RowKey::close(token, date)));
@@ -246,6 +259,7 @@ fn is_within(category: &Category, default_category: &str, wanted: &str) -> bool 
 /// Returns the wallets of a page of accruals, and the cursor of the next one.
 fn select_wallets(
     rows: &mut TrackedReader<'_>,
+    viewer: Viewer<'_>,
     books: &BooksRecord,
     query: &AccrualQuery,
     categories: &mut Categories,
@@ -277,7 +291,7 @@ fn select_wallets(
                 });
             let (ledger, start) = (rows.ledger, start.ok_or_else(unknown_cursor)?);
             let keep = |wallet, owner| {
-                let lookup = look_up(categories, ledger, wallet, owner);
+                let lookup = look_up(categories, ledger, viewer, wallet, owner);
                 lookup.earlier.iter().for_each(|link| rows.track(link.at));
                 match lookup.known() {
                     Some(own) => {
@@ -315,9 +329,11 @@ fn select_wallets(
         (status = 404), (status = 409), (status = 410), (status = 422)))]
 pub(super) async fn accruals(
     State(api): State<Arc<Api>>,
+    client: Caller,
     Query(query): Query<AccrualQuery>,
 ) -> ApiResult<AccrualPage> {
     let (token, terms) = (unit_of(&api, &query.token)?.id, query.terms());
+    client.check_token(&api, token)?;
     terms.check().map_err(|(_, field)| {
         ApiError::bad_request(
             Refusal::InvalidInterest.message(),
@@ -328,7 +344,8 @@ pub(super) async fn accruals(
     let mut categories = Categories::new(token, tip.height, Some(terms.period.last), 0);
     let read = |rows: &mut TrackedReader<'_>| {
         let books = rows.get::<BooksRecord>(RowKey::token(token)).ok_or_else(no_books)?;
-        let (wallets, next_cursor) = select_wallets(rows, books, &query, &mut categories)?;
+        let (wallets, next_cursor) =
+            select_wallets(rows, client.0.viewer(), books, &query, &mut categories)?;
         let state_of = |(wallet, lookup)| {
             let state = rows.ledger.states().get(&(wallet, token)).map(NewestState::of);
             state.inspect(|it| rows.track(it.at));

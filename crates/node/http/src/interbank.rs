@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// Returns the agreements of the bank that issues a token, with what each side owes and the share
 /// of the supply that has come from other banks.
 ///
-/// Without the scope `read-all`, the client must read the token's issuer, a holder of its issuer
-/// role, or the owner of all its settlement wallets.
+/// Without the scope `read-all`, the client must read a holder of one of the token's roles, or the
+/// owner of all its settlement wallets.
 #[utoipa::path(get, path = "/v1/interbank", tag = "tokens", operation_id = "get_interbank_position",
     params(("token" = Option<TokenRef>, Query, description = "The bank's token; by default token 1.")),
     responses((status = 200, body = InterbankPosition, description = "The position."), (status = 404)))]
@@ -38,11 +38,10 @@ pub(super) async fn position(
         rows.track(row.location());
         let sides = rows.rows_of_token::<InterbankRecord>(token);
         let wallets: Vec<_> = sides.iter().map(|(it, _)| it.terms.wallet).collect();
-        let issuer = row.record.issuer;
-        if !caller.0.viewer().may_read_position(&LedgerRows(ledger), token, issuer, &wallets) {
+        if !caller.0.viewer().may_read_position(&LedgerRows(ledger), token, &wallets) {
             return Err(forbidden(
-                "A bank's position needs the scope read-all, or a credential for its token's \
-                 issuer or for the owner of its settlement wallets.",
+                "A bank's position needs the scope read-all, or a credential for a holder of a role \
+                 of its token or for the owner of its settlement wallets.",
             ));
         }
         let mut positions = sides.iter().map(|(it, _)| it.net_position());
@@ -50,12 +49,14 @@ pub(super) async fn position(
         let view = |(it, _): (&InterbankRecord, _)| {
             let theirs: Option<&InterbankRecord> = rows.get(RowKey::interbank(it.other, token));
             let other_token = guaranteed(ledger.tokens().get(&it.other), "it exists");
+            let other_wallet = theirs.and_then(|it| ledger.wallets().get(&it.terms.wallet));
             AgreementView {
                 other: it.other,
                 other_symbol: other_token.record.symbol.clone(),
                 is_active: ledger.has_active_agreement(token, it.other),
                 terms: it.terms,
                 other_terms: theirs.map(|it| it.terms),
+                other_wallet_owner: other_wallet.map(|it| it.owner),
                 prefunded: it.prefunded,
                 other_prefunded: theirs.map_or(Amount::ZERO, |it| it.prefunded),
                 sent: it.sent,

@@ -4,7 +4,7 @@
 //! by booking date. It reads on until no back-dated entry can follow. Its cursor carries the
 //! balances, so that only the first page looks for entries that change the opening balance.
 
-use super::access::Caller;
+use super::access::{Caller, forbidden};
 use super::extract::{Path, Query, unknown_token};
 use super::limits::CancelOnDrop;
 use super::lookup::{
@@ -394,8 +394,8 @@ pub(super) async fn journal(
     Path(wallet): Path<WalletId>,
     Query(query): Query<JournalQuery>,
 ) -> ApiResult<JournalPage> {
-    caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
+    caller.check_state(&api, wallet, unit.id)?;
     let period = parse_period([&None; 3], &unit)?;
     let cursor = parse_cursor(&api, query.cursor.as_deref())?;
     let limit = page_limit(query.limit);
@@ -457,8 +457,8 @@ pub(super) async fn statement(
     Path(wallet): Path<WalletId>,
     Query(query): Query<StatementQuery>,
 ) -> Result<Response, ApiError> {
-    caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
+    caller.check_state(&api, wallet, unit.id)?;
     let period = parse_period([&query.from, &query.to, &query.time_zone], &unit)?;
     let period = period.dated_by(query.by, &unit).map_err(bad_period)?;
     let is_csv = query.format == StatementFormat::Csv;
@@ -581,8 +581,15 @@ pub(super) async fn statement_proof(
     Path(wallet): Path<WalletId>,
     Query(query): Query<StatementProofQuery>,
 ) -> ApiResult<ProofFile> {
-    caller.check_wallet(&api, wallet)?;
     let unit = unit_of(&api, &query.token)?;
+    caller.check_state(&api, wallet, unit.id)?;
+    // It shows that nothing is missing by a proof of the state, which has the neighbouring keys.
+    caller.check_wallet(&api, wallet).map_err(|_| {
+        forbidden(
+            "The proof of a statement names the wallet's other tokens. It needs a credential for \
+             the wallet's owner, or the scope read-all. Read the statement without a proof instead.",
+        )
+    })?;
     let (from_ms, to_ms) = query.range(&unit)?;
     let after = query.after;
     let answer = query_state(&api, ProofTarget::State(wallet, unit.id)).await?;

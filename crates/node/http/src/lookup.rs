@@ -9,8 +9,8 @@ use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::{
-    BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView, RowCounts, Status,
-    TokenRef, TokenView, UserView, WalletView, schema,
+    BalanceView, BlockPage, BlockSummary, BlockView, HistoryPage, PAGE_MAX, RecordView, RowCounts,
+    Status, TokenRef, TokenView, UserView, WalletView, schema,
 };
 use kanjo_auth::Scope;
 use kanjo_http::ApiError;
@@ -270,6 +270,30 @@ pub(super) async fn wallet(
     Ok(Json(view))
 }
 
+/// Returns a wallet's balance in one token, with its terms and freezes. Unlike the wallet, the
+/// holders of the token's roles may read it.
+#[utoipa::path(get, path = "/v1/wallets/{id}/balances/{token}", tag = "accounts", operation_id = "get_balance",
+    params(
+        ("id" = schema::WalletId, Path, description = "The wallet."),
+        ("token" = TokenRef, Path, description = "The token.")),
+    responses((status = 200, body = BalanceView, description = "The balance."), (status = 404)))]
+pub(super) async fn balance(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path((id, token)): Path<(String, String)>,
+) -> ApiResult<BalanceView> {
+    let id: WalletId = parse(&id, "wallet")?;
+    let token = api.token(&parse(&token, "token")?)?;
+    caller.check_state(&api, id, token)?;
+    let read = |rows: &mut TrackedReader<'_>| {
+        let ledger = rows.ledger;
+        let owner = ledger.wallets().get(&id).ok_or_else(unknown_wallet)?.owner;
+        let state = ledger.states().get(&(id, token)).ok_or_else(unknown_state)?;
+        Ok(rows.balance(state, owner))
+    };
+    read_final(&api, read).await.map(Json)
+}
+
 #[derive(Debug, Deserialize)]
 pub(super) struct HistoryQuery {
     #[serde(default)]
@@ -325,8 +349,8 @@ pub(super) async fn wallet_history(
     Query(query): Query<HistoryQuery>,
 ) -> ApiResult<HistoryPage> {
     let id: WalletId = parse(&id, "wallet")?;
-    caller.check_wallet(&api, id)?;
     let token = api.token(&query.token)?;
+    caller.check_state(&api, id, token)?;
     let newest = newest_state(&api, id, token).await?;
     let key = RowKey::wallet_state(id, token);
     Ok(Json(history_page(api, Table::WalletStates, key, newest, query).await?))
@@ -387,8 +411,8 @@ pub(super) async fn wallet_state(
     Query(query): Query<VersionQuery>,
 ) -> ApiResult<RecordView> {
     let id: WalletId = parse(&id, "wallet")?;
-    caller.check_wallet(&api, id)?;
     let token = api.token(&parse(&token, "token")?)?;
+    caller.check_state(&api, id, token)?;
     let at = newest_state(&api, id, token).await?;
     let key = RowKey::wallet_state(id, token);
     Ok(Json(find_version(api, Table::WalletStates, key, at, query.version).await?))

@@ -83,7 +83,7 @@ fn evidence(
     let PaymentDraft { view, transaction, .. } = draft;
     if view.failure.is_some()
         || view.payee_token.is_some()
-        || !history.viewer.may_read_wallet(&LedgerRows(&reader.ledger.read()), view.to)
+        || !history.viewer.may_read_state(&LedgerRows(&reader.ledger.read()), view.to, view.token)
     {
         return Ok(None);
     }
@@ -366,29 +366,43 @@ fn parse_query(
         return Err(ApiError::bad_request(message, "namespace"));
     }
     let author = query.namespace.filter(|_| is_failed);
+    let token = query.token.as_ref().map(|token| api.token(token)).transpose()?;
+    // Failures are indexed by their signers, whatever their tokens.
+    let is_by_role = token.filter(|_| !is_failed && !caller.reads_ledger()).is_some_and(|token| {
+        caller.ask(api, |viewer, rows| {
+            query.wallet.is_none_or(|it| !viewer.may_read_wallet(rows, it))
+                && viewer.may_read_token(rows, token)
+        })
+    });
     let is_permitted = match (query.wallet, author) {
         (Some(wallet), _) => {
-            caller.check_wallet(api, wallet)?;
+            if !is_by_role {
+                caller.check_wallet(api, wallet)?;
+            }
             api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
             true
         }
         (None, Some(author)) => caller.0.viewer().may_read_user(author),
-        (None, None) => caller.reads_ledger() || (query.external_id.is_some() && !is_failed),
+        (None, None) => {
+            caller.reads_ledger() || is_by_role || (query.external_id.is_some() && !is_failed)
+        }
     };
     if !is_permitted {
         return Err(forbidden(
-            "Without the scope read-all, specify one of your wallets as `wallet`.",
+            "Without the scope read-all, specify one of your wallets as `wallet`, or a `token` in \
+             which you hold a role. Only its signers list a failed payment.",
         ));
     }
     let filter = Filter {
         wallet: query.wallet,
-        token: query.token.as_ref().map(|token| api.token(token)).transpose()?,
+        token,
         status: query.status,
         time_ms: query.from_ms.unwrap_or(0)..query.to_ms.unwrap_or(u64::MAX),
         amount: query.min_amount.map_or(0, |it| it.0)
             ..=query.max_amount.map_or(u128::MAX, |it| it.0),
         author,
         external_id: query.external_id.clone().filter(|_| is_failed),
+        is_by_role,
         ..Filter::default()
     };
     let cursor = query.cursor.as_deref().map(parse_cursor).transpose()?;
@@ -419,14 +433,16 @@ fn complete_from(reader: &Reader) -> Result<u64, ApiError> {
     Ok(first_indexed(reader)?.max(reader.store.log.first_available()))
 }
 
-/// Lists payments, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`.
-/// The work for a page is bounded, so a page may be short or empty; continue with its
-/// `next_cursor`. A list that reaches pruned blocks ends with `dropped`.
+/// Lists payments, newest first. Without the scope `read-all`, it needs `wallet`, `external_id`, or
+/// a `token` in which the client holds a role. The work for a page is bounded, so a page may be
+/// short or empty; continue with its `next_cursor`. A list that reaches pruned blocks ends with
+/// `dropped`.
 ///
 /// An external id finds the payments of its operation, or those that its hold, bundle or request
 /// made, in one page and oldest first. Those of a schedule come like any other list. A single one
 /// comes with its evidence. Failed payments and holds are listed only with the status `failed`.
-/// Refunded and reversed ones are in the order of their first refund or reversal.
+/// Refunded and reversed ones are in the order of their first refund or reversal, except for a
+/// client that reads them only by its role.
 #[utoipa::path(get, path = "/v1/payments", tag = "journal", operation_id = "find_payments",
     params(PaymentQuery),
     responses((status = 200, body = PaymentPage, description = "A page of payments."), (status = 404), (status = 410)))]
@@ -606,9 +622,10 @@ pub(super) async fn hold(
     hold_views(&api, &caller, Vec::from_iter(draft)).await?.pop().map(Json).ok_or_else(unknown)
 }
 
-/// Lists holds, newest first. Without the scope `read-all`, it needs `wallet` or `external_id`. The
-/// work for a page is bounded, so a page may be short or empty; continue with its `next_cursor`. A
-/// list that reaches pruned blocks ends with `dropped`.
+/// Lists holds, newest first. Without the scope `read-all`, it needs `wallet`, `external_id`, or a
+/// `token` in which the client holds a role. The work for a page is bounded, so a page may be short
+/// or empty; continue with its `next_cursor`. A list that reaches pruned blocks ends with
+/// `dropped`.
 #[utoipa::path(get, path = "/v1/holds", tag = "journal", operation_id = "find_holds",
     params(PaymentQuery),
     responses((status = 200, body = HoldPage, description = "A page of holds."), (status = 404), (status = 410)))]
@@ -633,8 +650,8 @@ pub(super) async fn holds(
         let reader = api.reader.clone();
         let filter = filter.clone();
         blocking(move || {
-            let subject =
-                filter.wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
+            let wallet = filter.wallet.filter(|_| !filter.is_by_role);
+            let subject = wallet.map(index_keys::wallet).or(filter.token.map(index_keys::token));
             let subject = subject.unwrap_or_else(index_keys::all);
             let bounds = Bounds::new(&reader, &filter.time_ms, cursor)?;
             let scan = IndexScan::new(subject, table as u8, bounds, complete_from(&reader)?);

@@ -40,6 +40,7 @@ use kanjo_types::stored::{Block, Location, decode_signed, genesis_receipt};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, Table, TokenId, TransactionId, UserId, WalletId};
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -427,7 +428,7 @@ pub(super) async fn reversal(
 ) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
     let at = locate(&api, id).await?;
-    let answer = query_state(&api, ProofTarget::Reversal(id, api.token(&query.token)?)).await?;
+    let answer = find_reversal(&api, id, at, api.token(&query.token)?).await?;
     blocking(move || {
         let reader = &api.reader;
         let ProofAnswer { at: header, table, floor, action: Some(action), .. } = answer else {
@@ -442,6 +443,35 @@ pub(super) async fn reversal(
         file(reader, Proof::Reversal(Box::new(proof)))
     })
     .await
+}
+
+/// Looks up the reversal of the payments that a transaction made in `token`. One between banks is
+/// reversed in its payee's token, so an absence in the payer's would hide it.
+async fn find_reversal(
+    api: &Arc<Api>,
+    id: TransactionId,
+    at: Location,
+    token: TokenId,
+) -> Result<ProofAnswer, ApiError> {
+    let own = query_state(api, ProofTarget::Reversal(id, token)).await?;
+    if own.action.is_some() {
+        return Ok(own);
+    }
+    let reader = api.reader.clone();
+    let payee_tokens = blocking(move || {
+        let block = reader.store.log.read(at.height)?;
+        let entry = block.entries.get(at.position as usize);
+        let postings = entry.and_then(|it| it.postings().ok()).ok_or_else(|| damaged(at.height))?;
+        let debits = postings.iter().filter(|it| it.token == token);
+        Ok(debits.filter_map(|it| it.to.other_token()).collect::<BTreeSet<_>>())
+    });
+    for other in payee_tokens.await? {
+        let answer = query_state(api, ProofTarget::Reversal(id, other)).await?;
+        if answer.action.is_some() {
+            return Ok(answer);
+        }
+    }
+    Ok(own)
 }
 
 /// Returns the final header at `height`.

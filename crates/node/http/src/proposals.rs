@@ -4,6 +4,7 @@
 //! - Only actions that were not done at once are indexed, so the others do not slow a listing.
 //! - An action is left out as closed only once the version that closed it is final.
 
+use super::access::{Caller, forbidden};
 use super::extract::Query;
 use super::lookup::{PAGE_BLOCKS_MAX, blocking, page_limit, wait_final, wait_indexed};
 use super::record::{newest_versions, parse_row_cursor};
@@ -44,6 +45,7 @@ fn is_open(record: &Record, now_ms: u64) -> bool {
 
 /// Lists the administrative actions that await approvals and have not expired, or that wait out a
 /// delay, newest first. A page may be short, or even empty; continue with its `next_cursor`.
+/// Without the scope `read-all`, it needs a `token` in which the client holds a role.
 #[utoipa::path(get, path = "/v1/proposals", tag = "records", operation_id = "list_proposals",
     params(
         ("token" = Option<TokenRef>, Query, description = "Lists only the actions on this token."),
@@ -52,9 +54,16 @@ fn is_open(record: &Record, now_ms: u64) -> bool {
     responses((status = 200, body = RecordPage, description = "A page of rows of the table `actions`."), (status = 404)))]
 pub(super) async fn proposals(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Query(query): Query<ProposalsQuery>,
 ) -> ApiResult<RecordPage> {
-    let subject = index_keys::proposals(query.token.map(|token| api.token(&token)).transpose()?);
+    let token = query.token.map(|token| api.token(&token)).transpose()?;
+    match token {
+        Some(token) => caller.check_token(&api, token)?,
+        None if caller.reads_ledger() => {}
+        None => return Err(forbidden("Without the scope read-all, specify your `token`.")),
+    }
+    let subject = index_keys::proposals(token);
     let after = query.cursor.as_deref().map(parse_row_cursor).transpose()?;
     let limit = page_limit(query.limit).min(PAGE_BLOCKS_MAX);
     wait_indexed(&api).await?;

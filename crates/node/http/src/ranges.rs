@@ -48,7 +48,7 @@ pub(super) async fn ranges(
     Query(query): Query<RangesQuery>,
 ) -> ApiResult<ProofFile> {
     let ranges = parse(&query.of)?;
-    ranges.iter().try_for_each(|range| caller.check_neighbours(range.table))?;
+    ranges.iter().try_for_each(|it| caller.check_state_proof(&api, it.table, it.from, it.to))?;
     let hidden = caller.ask(&api, |viewer, rows| {
         ranges.iter().find(|it| !viewer.may_read_range(rows, it.table, it.from, it.to)).copied()
     });

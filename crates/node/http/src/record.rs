@@ -1,7 +1,7 @@
 //! Record endpoints for any table: a row's newest version, its history, and the rows that involve a
 //! user, wallet or token.
 
-use super::access::{Caller, forbidden, no_select};
+use super::access::{Caller, forbidden};
 use super::coverage::{end_of_list, first_indexed};
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -9,6 +9,7 @@ use super::lookup::{
     unknown_cursor, unknown_state, unknown_wallet, wait_indexed,
 };
 use super::retired::{locate_row, newest_locations};
+use super::transaction::{locate, unknown_transaction, withheld_transaction};
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
@@ -153,7 +154,8 @@ pub(super) struct ListQuery {
 /// Filtering the rows is not enough, because the cursors would show where others' rows are.
 fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subject, ApiError> {
     let permitted = |subject, is_permitted: bool| {
-        let message = "This credential lists only the rows of its own users and their wallets.";
+        let message = "This credential lists only the rows of its own users, of their wallets, and \
+            of the tokens in which they hold a role.";
         is_permitted.then_some(subject).ok_or_else(|| forbidden(message))
     };
     let is_readable =
@@ -168,8 +170,9 @@ fn subject(api: &Api, caller: &Caller, table: Table, text: &str) -> Result<Subje
         return permitted(index_keys::bridge(parse(text, "of")?), is_readable);
     }
     if let Ok(token) = text.parse() {
-        let is_permitted = caller.reads_ledger() || table == Table::Authorities;
-        return permitted(index_keys::token(api.token(&token)?), is_permitted);
+        let token = api.token(&token)?;
+        let is_permitted = caller.ask(api, |it, rows| it.may_list_by_token(rows, table, token));
+        return permitted(index_keys::token(token), is_permitted);
     }
     if text.starts_with("kju1") {
         let user: UserId = parse(text, "of")?;
@@ -302,7 +305,8 @@ pub(super) async fn newest_versions(
 }
 
 /// Returns the postings of a transaction, provable against the hash of its block header. An action
-/// that names one of them must include this proof, and can leave out unneeded states.
+/// that names one of them must include this proof, and can leave out unneeded states. Without the
+/// scope `read-all`, it has only the tokens in which the client holds a role.
 #[utoipa::path(get, path = "/v1/transactions/{id}/reversal-evidence", tag = "transactions", operation_id = "get_reversal_evidence",
     params(("id" = schema::TransactionId, Path, description = "The transaction.")),
     responses((status = 200, body = schema::ReversalEvidence, description = "The evidence."), (status = 404)))]
@@ -312,11 +316,16 @@ pub(super) async fn evidence_of(
     Path(id): Path<String>,
 ) -> ApiResult<ReversalEvidence> {
     let id: TransactionId = parse(&id, "id")?;
-    let at = super::transaction::locate(&api, id).await?;
+    let at = locate(&api, id).await?;
     let built = blocking(move || {
-        let evidence = reversal_proof(&api.reader.store.log, at)?;
-        let is_readable = caller.ask(&api, |it, rows| it.may_read_evidence(rows, &evidence));
-        is_readable.then_some(evidence).ok_or_else(no_select)
+        let mut evidence = reversal_proof(&api.reader.store.log, at)?;
+        caller.ask(&api, |viewer, rows| {
+            evidence.states.retain(|it| viewer.may_read_token(rows, it.state.token));
+        });
+        if evidence.states.is_empty() && !caller.reads_ledger() {
+            return Err(withheld_transaction(&api, unknown_transaction()));
+        }
+        Ok(evidence)
     });
     Ok(Json(built.await?))
 }

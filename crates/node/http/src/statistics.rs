@@ -1,5 +1,6 @@
 //! Statistics: recent throughput and finality, and the holders of a token.
 
+use super::access::Caller;
 use super::extract::{Path, Query};
 use super::journal::{STATE_SCANS, unit_of};
 use super::limits::run_blocking;
@@ -54,10 +55,12 @@ pub(super) struct HoldersQuery {
     responses((status = 200, body = HolderPage, description = "A page of holders."), (status = 404)))]
 pub(super) async fn holders(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
     Query(query): Query<HoldersQuery>,
 ) -> ApiResult<HolderPage> {
     let token = unit_of(&api, &parse(&id, "id")?)?.id;
+    caller.check_token(&api, token)?;
     let after =
         query.cursor.map(|text| parse_rank(&text).ok_or_else(unknown_cursor)).transpose()?;
     let (reader, limit) = (api.reader.clone(), page_limit(query.limit));

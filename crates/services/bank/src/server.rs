@@ -44,7 +44,8 @@ pub struct Config {
     pub configuration: Configuration,
     /// The [keys that they name](Configuration::keys).
     pub keys: BTreeMap<String, Arc<SigningKey>>,
-    /// A client of the ledger, with the scopes `submit` and `read-all` and with [`client_limits`].
+    /// A client of the ledger, with [`client_limits`]. It needs the scopes `submit` and `read-own`,
+    /// for the issuer and for each company.
     pub client: Client,
     /// The requirements on the ledger's proofs.
     pub policy: TrustPolicy,

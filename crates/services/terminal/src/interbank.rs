@@ -62,16 +62,33 @@ enum AgreementError {
 }
 
 /// Identifies the payments from the customers of one bank to those of another, by their tokens.
-type Flow = (TokenId, TokenId);
+pub(crate) type Flow = (TokenId, TokenId);
 
 fn reference(flow: Flow, start: u128) -> String {
+    reference_under(REFERENCE_PREFIX, flow, start)
+}
+
+pub(crate) fn reference_under(prefix: &str, flow: Flow, start: u128) -> String {
     let (from, to) = flow;
-    format!("{REFERENCE_PREFIX}{}:{}:{start}", from.0, to.0)
+    format!("{prefix}{}:{}:{start}", from.0, to.0)
+}
+
+/// Returns how far `ranges`, whose keys are their starts, continue `total` without a gap.
+pub(crate) fn continued(ranges: &BTreeMap<u128, u128>, total: u128) -> u128 {
+    let extend = |total: u128, (start, end): (&u128, &u128)| match *start <= total {
+        true => total.max(*end),
+        false => total,
+    };
+    ranges.iter().fold(total, extend)
 }
 
 /// Returns the flow of an obligation, and the start and end of the range that it covers.
-fn range_of(obligation: &Obligation) -> Option<(Flow, u128, u128)> {
-    let mut parts = obligation.reference.strip_prefix(REFERENCE_PREFIX)?.splitn(3, ':');
+pub(crate) fn range_of(obligation: &Obligation) -> Option<(Flow, u128, u128)> {
+    range_under(REFERENCE_PREFIX, obligation)
+}
+
+pub(crate) fn range_under(prefix: &str, obligation: &Obligation) -> Option<(Flow, u128, u128)> {
+    let mut parts = obligation.reference.strip_prefix(prefix)?.splitn(3, ':');
     let mut token = || parts.next()?.parse().ok().map(TokenId);
     let flow = (token()?, token()?);
     let start: u128 = parts.next()?.parse().ok()?;
@@ -115,11 +132,7 @@ impl Coverage {
     fn paid_through(&mut self, flow: Flow, confirmed: u128) -> u128 {
         let Some(ranges) = self.paid.get_mut(&flow) else { return confirmed };
         ranges.retain(|_, end| *end > confirmed);
-        let extend = |total: u128, (start, end): (&u128, &u128)| match *start <= total {
-            true => total.max(*end),
-            false => total,
-        };
-        ranges.iter().fold(confirmed, extend)
+        continued(ranges, confirmed)
     }
 }
 
@@ -234,7 +247,7 @@ impl InterbankDriver {
 }
 
 /// Returns the bank of the arrangement that owns `wallet`.
-fn member_of(
+pub(crate) fn member_of(
     service: &Service,
     ledger: &LedgerClient,
     wallet: WalletId,

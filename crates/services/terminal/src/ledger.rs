@@ -371,6 +371,23 @@ impl LedgerClient {
         Ok(self.client.interbank_position(token)?)
     }
 
+    /// Returns what the bank of `token` had confirmed of all that it has received from `other`,
+    /// before the transaction at `at`.
+    pub(crate) fn settled_before(
+        &self,
+        token: TokenId,
+        other: TokenId,
+        at: Location,
+    ) -> Result<Amount, LedgerError> {
+        let (table, key) = (Table::InterbankAgreements, RowKey::interbank(token, other));
+        let is_later = |view: &RecordView| location_of(view) >= at;
+        let oldest = self.versions(table, key, PAGE, is_later)?.pop();
+        Ok(match oldest.filter(|view| !is_later(view)).map(|view| view.record) {
+            Some(Record::Interbank(side)) => side.received.settled,
+            _ => Amount::ZERO,
+        })
+    }
+
     pub(crate) fn owner_of(&self, wallet: WalletId) -> Result<UserId, LedgerError> {
         Ok(self.client.wallet(wallet)?.owner)
     }

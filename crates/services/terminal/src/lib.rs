@@ -36,6 +36,7 @@
 mod agents;
 pub mod config;
 pub mod control;
+mod credit_notes;
 pub mod files;
 pub mod interbank;
 pub mod journal;

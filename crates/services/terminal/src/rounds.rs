@@ -11,6 +11,7 @@
 //! leaves it; once all participants have, the ledger lets the next one open. After a
 //! wind-down, the terminal closes the bank's account.
 
+use crate::credit_notes::CreditNotes;
 use crate::interbank::{InterbankDriver, InterbankStatus};
 use crate::ledger::{BoardEntry, BoardEvent, LedgerClient, LedgerError};
 use crate::limits::PreferenceChange;
@@ -124,6 +125,7 @@ struct State {
     explained_round: Option<u64>,
     /// The failure that the ledger recorded for closing the account. Retrying would not help.
     closing_failure: Option<ResultCode>,
+    credit_notes: CreditNotes,
 }
 
 /// The subject of a response: the phase, this bank's consent digest, and whether it must defer
@@ -340,11 +342,13 @@ impl RoundDriver {
             return self.close_account(service, state);
         }
         self.explain_exclusion(state, &netting)?;
+        let awaits_notes = state.credit_notes.poll(service, &self.ledger, &netting)?;
         // An expired phase ends only with the next block, which this bank's message may have to
         // trigger. So respond to the state that the round will have then.
         let mut advanced = state.round.clone();
         advanced.iter_mut().for_each(|round| round.tick(now_ms));
         match advanced.filter(|round| round.phase() != Phase::Empty) {
+            Some(round) if awaits_notes && round.phase() == Phase::Gathering => Ok(()),
             Some(round) => self.respond(service, state, &round),
             None if netting
                 .message_counts
@@ -401,7 +405,8 @@ impl RoundDriver {
         let opened = opened.filter(|item| item.time_ms == netting.opened_ms);
         let books = opened.map(|item| self.ledger.books(item.at)).transpose()?;
         let changes = items.iter().filter_map(|item| self.change(item)).collect();
-        if items.iter().any(|item| matches!(item.event, BoardEvent::Settled(_))) {
+        if let Some(item) = items.iter().find(|item| matches!(item.event, BoardEvent::Settled(_))) {
+            state.credit_notes.before_settlement(service, &self.ledger, item.at)?;
             // A command that sees the new balance must also wait for the round to close.
             self.status.lock().is_closing = true;
         }

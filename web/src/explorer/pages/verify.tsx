@@ -1,6 +1,8 @@
 /** Checks a proof file in the browser. The page sends no request, and works while the node is away. */
 
+import type { Unit } from "@/app/format";
 import { useCommon } from "@/app/i18n";
+import { provenUnits } from "@/app/proof-file";
 import { useSession } from "@/app/session";
 import { Facts, Id, Page, Panel, ProofDetails, SafeText, useErrorText } from "@/components";
 import {
@@ -16,7 +18,7 @@ import {
 import { Alert, Button, FileButton } from "@mantine/core";
 import { FileUp, ShieldCheck, ShieldX } from "lucide-react";
 import { type DragEvent, useMemo, useState } from "react";
-import { Fields, OfflineGenesis } from "../fields";
+import { Fields, OfflineTokens } from "../fields";
 import { useT } from "../i18n";
 import { shownLines } from "./statement";
 
@@ -89,11 +91,20 @@ function essenceOf(fact: Fact): object {
   }
 }
 
+/** Returns what a reader could take a fact to mean, although it does not. */
+function limitOf(fact: Fact) {
+  if (fact.kind === "absence") return fact.table === "reversals" ? "unreversed" : null;
+  if (fact.kind === "reversal") {
+    return fact.reversal.moves.every((it) => it.taken_minor + it.given_minor === 0n) ? "reinstated" : "reversal";
+  }
+  return fact.kind === "transaction" && fact.receipt.result === "ok" ? "transaction" : null;
+}
+
 function Verdict({ file, genesis }: { file: Dropped; genesis: ledger.Genesis }) {
   const [t, common, errorText] = [useT(), useCommon(), useErrorText()];
-  const result = useMemo((): { proof: Verified } | { error: unknown } => {
+  const result = useMemo((): { proof: Verified; units: Map<number, Unit> } | { error: unknown } => {
     try {
-      return { proof: verifyProof(file.text, genesis) };
+      return { proof: verifyProof(file.text, genesis), units: provenUnits(file.text, genesis) };
     } catch (error) {
       return { error };
     }
@@ -108,10 +119,11 @@ function Verdict({ file, genesis }: { file: Dropped; genesis: ledger.Genesis }) 
     );
   }
   const { fact } = result.proof;
+  const limit = limitOf(fact);
   return (
-    <OfflineGenesis value={genesis}>
+    <OfflineTokens value={result.units}>
       <Alert color="green" icon={<ShieldCheck />} title={common("proof.verified")} data-proof="verified">
-        {name}: {t(`verify.facts.${fact.kind}`)} {t("verify.asOf")}
+        {name}: {t(`verify.facts.${fact.kind}`)} {limit && t(`verify.limits.${limit}`)} {t("verify.asOf")}
       </Alert>
       <Panel title={t("verify.basis")}>
         <ProofDetails proof={result.proof} />
@@ -119,7 +131,7 @@ function Verdict({ file, genesis }: { file: Dropped; genesis: ledger.Genesis }) 
       <Panel title={t("verify.content")}>
         <Fields of={essenceOf(fact)} />
       </Panel>
-    </OfflineGenesis>
+    </OfflineTokens>
   );
 }
 

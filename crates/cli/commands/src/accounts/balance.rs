@@ -4,13 +4,14 @@ use super::wallet;
 use crate::lookup;
 use clap::Args;
 use kanjo_api::{BalanceView, FreezeScope, FreezeView};
-use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::direction_text;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, group_digits, utc};
 use kanjo_cli_kit::say;
+use kanjo_client::Optional as _;
 use kanjo_types::journal::Side;
-use kanjo_types::{Amount, SignedAmount};
+use kanjo_types::{Amount, SignedAmount, TokenId, WalletId};
 use serde_json::json;
 
 /// Options of `kanjo balance`.
@@ -23,46 +24,59 @@ use serde_json::json;
 pub struct BalanceArgs {
     /// Wallet id, local name or external id.
     wallet: String,
-    /// Only this token: its symbol or number.
+    /// Only this token: its symbol or number. A holder of one of its roles reads any wallet in it.
     #[arg(long, value_name = "SYMBOL")]
     token: Option<String>,
+}
+
+/// Fetches a wallet's balance in one token, or `None` if it has never held that.
+pub(crate) fn find(
+    session: &Session,
+    id: WalletId,
+    token: TokenId,
+) -> CliResult<Option<BalanceView>> {
+    match session.client.wallet_balance(id, token) {
+        Err(error) if error.code() == Some("unknown_state") => Ok(None),
+        found => found.map(Some).map_err(|error| wallet::explain(session, id, error)),
+    }
 }
 
 /// Runs `kanjo balance`.
 pub fn balance(ctx: &Context, args: &BalanceArgs) -> CliResult {
     let session = ctx.session()?;
-    let mut view = wallet::find(&session, lookup::wallet(&session, &args.wallet)?)?;
-    if let Some(token) = &args.token {
-        let token = session.token(token)?.id;
-        view = session.client.wallet_page(view.id, token)?;
-        view.balances.retain(|it| it.token == token);
-        view.next_token = None;
-    }
-    let json = json!({
-        "wallet": view.id, "closed": view.closed, "balances": view.balances,
-        "next_token": view.next_token,
-    });
+    let id = lookup::wallet(&session, &args.wallet)?;
+    let (closed, balances, next_token) = if let Some(token) = &args.token {
+        let balance = find(&session, id, session.token(token)?.id)?;
+        // An officer reads the balance, but not the wallet.
+        let closed = session.client.wallet(id).optional()?.map(|it| it.closed);
+        (closed, Vec::from_iter(balance), None)
+    } else {
+        let view = wallet::find(&session, id)?;
+        (Some(view.closed), view.balances, view.next_token)
+    };
+    let json =
+        json!({ "wallet": id, "closed": closed, "balances": balances, "next_token": next_token });
     ctx.output(&json, || {
-        if view.closed {
+        if closed == Some(true) {
             say!("The wallet is closed.");
         }
-        if view.balances.is_empty() {
+        if balances.is_empty() {
             return say!("No balance yet.");
         }
         let [booked, held, available] =
             ["booked", "held", "available"].map(|it| (it, Align::Right));
         let mut table = Table::new(&[("token", Align::Left), booked, held, available]);
-        for it in &view.balances {
+        for it in &balances {
             let [held, available] =
                 [it.reserved, it.available].map(|sum| group_digits(&sum.to_decimal(it.decimals)));
             let available = if is_debit_normal(it) { "-".to_owned() } else { available };
             table.row([it.symbol.clone(), balance_text(it, it.booked), held, available]);
         }
         table.print();
-        for it in &view.balances {
+        for it in &balances {
             remarks(it).iter().for_each(|line| say!("{}: {line}", it.symbol));
         }
-        if let Some(token) = view.next_token {
+        if let Some(token) = next_token {
             say!("… and more from token {token} on; choose one with --token");
         }
     })

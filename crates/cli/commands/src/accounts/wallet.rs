@@ -178,15 +178,22 @@ pub fn wallet(ctx: &Context, command: WalletCommand) -> CliResult {
 
 /// Fetches a wallet. The not-found error includes the wallet's local name.
 pub fn find(session: &Session, id: WalletId) -> CliResult<WalletView> {
-    session.client.wallet(id).map_err(|error| {
-        if error.is_not_found() {
-            let message = format!("there is no wallet {} that you may read", session.wallet_label(id));
-            CliError::new("unknown_wallet", message)
-                .hint("check the id and your credential, or create a wallet: kanjo wallet create NAME --user USER")
-        } else {
-            error.into()
-        }
-    })
+    session.client.wallet(id).map_err(|error| explain(session, id, error))
+}
+
+/// Converts the failure of a request for a wallet.
+pub(super) fn explain(
+    session: &Session,
+    id: WalletId,
+    error: kanjo_client::ClientError,
+) -> CliError {
+    if !error.is_not_found() {
+        return error.into();
+    }
+    let message = format!("there is no wallet {} that you may read", session.wallet_label(id));
+    CliError::new("unknown_wallet", message).hint(
+        "check the id and your credential, or create a wallet: kanjo wallet create NAME --user USER",
+    )
 }
 
 fn create(ctx: &Context, args: &CreateArgs) -> CliResult {

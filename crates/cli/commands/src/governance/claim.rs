@@ -1,6 +1,5 @@
 //! `kanjo claim`: lists, settles and cancels the debts that reversals left on wallets.
 
-use crate::accounts::wallet;
 use crate::listing::{self, ListArgs};
 use clap::{Args, Subcommand};
 use kanjo_cli_kit::approvals::{ProposalArgs, order};
@@ -10,6 +9,7 @@ use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
+use kanjo_client::Optional as _;
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
@@ -94,10 +94,11 @@ fn settle(ctx: &Context, args: &SettleArgs) -> CliResult {
     let session = ctx.session()?;
     let read = || read_claim(&session, args.claim);
     let before = read()?;
-    let mut candidates = vec![
-        wallet::find(&session, before.creditor)?.owner,
-        wallet::find(&session, before.debtor)?.owner,
-    ];
+    let mut candidates = Vec::new();
+    for wallet in [before.creditor, before.debtor] {
+        // A party reads only its own wallet, and an officer neither.
+        candidates.extend(session.client.wallet(wallet).optional()?.map(|it| it.owner));
+    }
     candidates.extend(session.book.users.values().copied());
     let author = pick_signer(ctx, &session, &candidates, args.author.as_ref(), &args.sign)?;
     let operations = vec![Operation::SettleClaim { claim: args.claim }];

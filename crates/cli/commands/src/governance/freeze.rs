@@ -154,7 +154,7 @@ struct Freezes {
 }
 
 fn freezes_of(session: &Session, token: TokenId, target: FreezeTarget) -> CliResult<Freezes> {
-    match session.proven.record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
+    match session.proven.own_record(LedgerTable::Freezes, RowKey::freeze(token, target))? {
         Some(Record::Freeze(record)) => {
             Ok(Freezes { in_force: record.at(now_ms()).collect(), not_lifted: record.freezes })
         }

@@ -6,8 +6,9 @@
 //! Money is reported as moved only if the transaction succeeded and the operation itself fixes the
 //! amount, or the proven versions of a hold before and after it do. The wallets are in the
 //! operation or in a proven hold, in which they never change. All other operations are reported as
-//! instructions.
+//! instructions. An amount is in the payer's token; the payee's is stated only if it is proven.
 
+use super::document::Attachments;
 use kanjo_cli_kit::describe::{Labels, operation_text};
 use kanjo_cli_kit::output::text::{bold, dim, red};
 use kanjo_cli_kit::say;
@@ -15,7 +16,7 @@ use kanjo_proof::Fact;
 use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
 use kanjo_types::split::apportion;
 use kanjo_types::transaction::{PayRequest, Refund, Split};
-use kanjo_types::{Amount, Operation, Receipt, Record};
+use kanjo_types::{Amount, Operation, Receipt, Record, TokenId};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -108,18 +109,22 @@ fn item_of(posting: &Posting) -> Option<(&'static str, String)> {
     }
 }
 
-/// Returns the proven movements as JSON. Symbol and decimals are null unless they are proven too.
+/// Returns the proven movements as JSON. Symbols, decimals and the payee's token are null unless
+/// they are proven too.
 pub(super) fn movements(
     operations: &[Operation],
     receipt: &Receipt,
-    captures: &[Posting],
+    Attachments { captures, payees, .. }: &Attachments,
     labels: &Labels<'_>,
 ) -> Value {
     let one = |index: usize, it: Posting| {
         let (symbol, decimals) = labels.token(it.token).map(|it| (it.symbol, it.decimals)).unzip();
+        let payee_token = payees.token_of(&it, receipt);
+        let payee_symbol = payee_token.and_then(|it| labels.token(it)).map(|it| it.symbol);
         json!({
             "operation": index, "kind": it.kind, "from": it.from.wallet(), "to": it.to.wallet(),
             "token": it.token, "symbol": symbol, "decimals": decimals, "amount_minor": it.amount,
+            "payee_token": payee_token, "payee_symbol": payee_symbol,
             "reference": it.reference, "item": item_of(&it).map(|(_, id)| id),
         })
     };
@@ -130,7 +135,7 @@ pub(super) fn movements(
     .collect()
 }
 
-fn movement_text(posting: &Posting, labels: &Labels<'_>) -> String {
+fn movement_text(posting: &Posting, payee_token: Option<TokenId>, labels: &Labels<'_>) -> String {
     let verb = match posting.kind {
         PostingKind::Issue => "issued",
         PostingKind::Redeem => "redeemed",
@@ -143,6 +148,9 @@ fn movement_text(posting: &Posting, labels: &Labels<'_>) -> String {
         text.extend(account.wallet().map(|wallet| format!(" {way} {}", labels.wallet(wallet))));
     }
     text.extend(item_of(posting).map(|(kind, id)| format!(" {kind} {id}")));
+    let got = payee_token.filter(|it| *it != posting.token);
+    let got = got.map(|token| bold(&labels.money(token, posting.amount)));
+    text.extend(got.map(|money| format!(", received as {money} at another bank")));
     if posting.reference.is_empty() { text } else { format!("{text}, {:?}", posting.reference) }
 }
 
@@ -183,7 +191,7 @@ fn instruction_text(operation: &Operation, labels: &Labels<'_>) -> String {
 pub(super) fn print(
     operations: &[Operation],
     receipt: &Receipt,
-    captures: &[Posting],
+    Attachments { captures, payees, .. }: &Attachments,
     labels: &Labels<'_>,
 ) {
     if !receipt.result.is_ok() {
@@ -191,6 +199,7 @@ pub(super) fn print(
         operations.iter().for_each(|it| say!("  not done: {}", instruction_text(it, labels)));
         return say!();
     }
+    let mut is_token_unproven = false;
     for (index, operation) in operations.iter().enumerate() {
         let prefix = match operation {
             Operation::Reserve(_) | Operation::IncreaseHold { .. } => "set aside, not paid",
@@ -198,7 +207,11 @@ pub(super) fn print(
             _ => "instruction",
         };
         let movements = movements_at(index, operation, captures, labels);
-        movements.iter().for_each(|posting| say!("  {}", movement_text(posting, labels)));
+        for posting in &movements {
+            let payee_token = payees.token_of(posting, receipt);
+            is_token_unproven |= payee_token.is_none() && posting.to.wallet().is_some();
+            say!("  {}", movement_text(posting, payee_token, labels));
+        }
         if movements.is_empty() {
             let text = unquantified_text(operation, labels);
             say!(
@@ -212,6 +225,9 @@ pub(super) fn print(
     }
     if operations.iter().any(|it| matches!(it, Operation::Split(Split { amount: None, .. }))) {
         say!("  To prove the amounts: kanjo statement WALLET --token SYMBOL --proof FILE");
+    }
+    if is_token_unproven {
+        say!("  This shows the payer's token. A payee at another bank gets that bank's, at par.");
     }
     let rest =
         "A statement proves fees, what an instruction moved, and later refunds or reversals.";

@@ -2,8 +2,10 @@
 
 pub mod block;
 mod chain_graph;
+mod document;
 mod effects;
 mod going_live;
+mod payees;
 pub mod proof;
 pub mod statement;
 pub mod status;

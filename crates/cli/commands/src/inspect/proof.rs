@@ -1,28 +1,24 @@
 //! `kanjo proof`: fetches proofs from a node and verifies them offline against a genesis file.
 
-use super::effects;
+use super::document::{Attachments, Document, parse};
 use super::subject::{Names, genesis_token, parse_subject, parse_table, row_key};
+use super::{effects, payees};
 use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::zones::Order;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_genesis, read_text};
-use kanjo_cli_kit::output::text::{bold, green, note};
-use kanjo_cli_kit::proven::ProvenRecords;
+use kanjo_cli_kit::files::read_genesis;
+use kanjo_cli_kit::output::text::{bold, green};
 use kanjo_cli_kit::say;
-use kanjo_cli_kit::trust::{TrustArgs, link_to, parse_trusted_header, proof_error};
-use kanjo_client::Client;
-use kanjo_proof::file::FileError;
+use kanjo_cli_kit::trust::{TrustArgs, parse_trusted_header, proof_error};
 use kanjo_proof::statement::{Fact, Statement};
-use kanjo_proof::{ProofFile, Subject, TrustPolicy, TrustedHeader};
-use kanjo_types::journal::Posting;
+use kanjo_proof::{Proof, ProofFile, Subject, TrustPolicy, TrustedHeader};
 use kanjo_types::money::Leg;
 use kanjo_types::record::RowKey;
 use kanjo_types::zone::order::Payee;
-use kanjo_types::{ChainId, Genesis, Operation, Record, Table, TokenId, TransactionId};
-use serde::{Deserialize, Serialize};
+use kanjo_types::{ChainId, Genesis, Record, Table, TokenId, TransactionId};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -129,6 +125,8 @@ pub enum ProofCommand {
         out: OutputArgs,
     },
     /// Prove how a transaction was reversed, or that it was not.
+    ///
+    /// A payment between banks is reversed in the payee's token. Name either one.
     #[command(
         after_help = "Example:\n  kanjo proof reversal 9f3c… --token JPY --out reversal.proof"
     )]
@@ -171,8 +169,8 @@ fn transaction_id(text: &str) -> Result<TransactionId, Box<dyn std::error::Error
     Subjects: wallet:WALLET, state:WALLET/TOKEN, user:USER, token:TOKEN, tx:ID, block:HEIGHT,\n\
     extends:FROM..TO, reversal:TX/TOKEN, or TABLE:KEY with a key as in 'kanjo help proof record'.\n\
     statement:WALLET/TOKEN/FROM..TO@ZONE is a whole statement; the dates and @ZONE are optional.\n\
-    KEY@N is version N of a row, and TABLE:KEY..KEY a range of rows. A token that is not in the\n\
-    genesis is given by its number.\n\n\
+    KEY@N is version N of a row, and TABLE:KEY..KEY a range of rows. A token that is neither in\n\
+    the genesis nor in the file is given by its number. That of a reversal is the payee's.\n\n\
     Exits with 0 if the proof is accepted, and with 1 if it is not. A transaction that failed has\n\
     a valid proof too, which says so.")]
 pub struct CheckArgs {
@@ -209,100 +207,6 @@ pub struct OutputArgs {
     trust: TrustArgs,
 }
 
-/// A proof file with the member `related`, which other verifiers ignore: the proofs of rows that
-/// show what its transaction moved.
-#[derive(Serialize)]
-struct Document {
-    #[serde(flatten)]
-    proof: ProofFile,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    related: Vec<ProofFile>,
-}
-
-impl Document {
-    /// Reads a file that should belong to the ledger `chain`, without verifying it.
-    fn read(file: &Path, chain: ChainId) -> CliResult<Self> {
-        #[derive(Deserialize)]
-        struct Rest {
-            #[serde(default)]
-            related: Vec<ProofFile>,
-        }
-        let text = read_text(file, DOCUMENT_BYTES_MAX)?;
-        // This comes first, because it limits the memory for parsing the text.
-        let proof = parse(file.display(), &text, chain)?;
-        let rest = serde_json::from_str::<Rest>(&text);
-        let rest = rest.map_err(|error| bad_proof(format!("{}: {error}", file.display())))?;
-        Ok(Self { proof, related: rest.related })
-    }
-
-    fn link(&mut self, client: &Client, trusted: TrustedHeader) -> CliResult {
-        link_to(client, &mut self.proof, trusted)?;
-        self.related.iter_mut().try_for_each(|proof| link_to(client, proof, trusted))
-    }
-
-    fn to_json(&self) -> CliResult<String> {
-        if self.related.is_empty() {
-            return self.proof.to_json().map_err(bad_proof);
-        }
-        serde_json::to_string_pretty(self).map_err(bad_proof)
-    }
-}
-
-/// What the proofs that accompany another one show.
-struct Related {
-    records: ProvenRecords,
-    /// The captures whose amounts the signed operations do not state.
-    captures: Vec<Posting>,
-}
-
-impl Related {
-    /// Verifies the proofs of rows that `statement` refers to. They may be of any age.
-    fn verify(
-        ctx: &Context,
-        statement: &Statement,
-        genesis: &Genesis,
-        proofs: Vec<ProofFile>,
-        trust: &TrustArgs,
-    ) -> CliResult<Self> {
-        let policy = TrustPolicy { max_age: None, ..trust.policy() };
-        let (mut rows, mut facts) = (Vec::new(), Vec::new());
-        for proof in proofs {
-            let checked = proof.check_with_policy(genesis, &policy);
-            let fact = checked.map_err(|error| proof_error(&error))?.fact;
-            let (Fact::State { record } | Fact::Version { record, .. }) = &fact else {
-                return Err(bad_proof("an accompanying proof does not prove a row"));
-            };
-            rows.push((record.clone(), proof));
-            facts.push(fact);
-        }
-        let captures = match &statement.fact {
-            Fact::Transaction { transaction, receipt, .. } => {
-                effects::captures(&transaction.body.operations, receipt, &facts)
-            }
-            _ => Vec::new(),
-        };
-        Ok(Self { records: ProvenRecords::of_rows(&ctx.home, genesis, rows)?, captures })
-    }
-}
-
-/// Fetches the proofs of the holds that a transaction captured, before and after it.
-fn captured_holds(session: &Session, id: TransactionId) -> CliResult<Vec<ProofFile>> {
-    let client = &session.client;
-    let (view, mut proofs) = (client.transaction(id)?, Vec::new());
-    if !view.transaction.body.operations.iter().any(|it| matches!(it, Operation::Post { .. })) {
-        return Ok(proofs);
-    }
-    for row in &view.rows {
-        let Record::Pending(hold) = row else { continue };
-        let (table, key) = (Table::PendingPayments, RowKey::item(hold.id.0));
-        for version in row.version().saturating_sub(1).max(1)..=row.version() {
-            let text = client.proof_of_record_version(table, key, version)?;
-            proofs.push(parse("the node's proof", &text, session.status.chain)?);
-        }
-    }
-    Ok(proofs)
-}
-
 /// Runs `kanjo proof`.
 pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
     match command {
@@ -316,32 +220,20 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
         _ => {}
     }
     let session = ctx.session()?;
-    let (mut text, subject, args) = fetch(&session, command)?;
-    let mut related = Vec::new();
-    if let ProofCommand::Tx { id, .. } = command {
-        match captured_holds(&session, *id) {
-            Ok(proofs) => related = proofs,
-            Err(error) => note(&format!("warning: no captured hold is proven: {}", error.message)),
-        }
+    let (text, subject, args) = fetch(&session, command)?;
+    let proof = parse("the node's proof", &text, session.status.chain)?;
+    let mut document = Document::fetch(&session, proof);
+    if let Some(trusted) = args.trust.trusted_header() {
+        document.link(&session.client, trusted)?;
     }
-    let trusted = args.trust.trusted_header();
-    if trusted.is_some() || !related.is_empty() {
-        let proof = parse("the node's proof", &text, session.status.chain)?;
-        let mut document = Document { proof, related };
-        if let Some(trusted) = trusted {
-            document.link(&session.client, trusted)?;
-        }
-        text = document.to_json()?;
-        related = document.related;
-    }
+    let text = document.to_json()?;
     let verified = args.genesis.as_deref().map(|path| -> CliResult<_> {
         let genesis = read_genesis(path)?;
-        let proof = parse("the node's proof", &text, session.status.chain)?;
         let policy = TrustPolicy { subject: Some(subject), ..args.trust.policy() };
-        let statement = proof.check_with_policy(&genesis, &policy);
+        let statement = document.proof.check_with_policy(&genesis, &policy);
         let statement = statement.map_err(|error| proof_error(&error))?;
-        let related = Related::verify(ctx, &statement, &genesis, related, &args.trust)?;
-        Ok((statement, genesis, related))
+        let attached = document.verify_attachments(ctx, &statement, &genesis, &[], &args.trust)?;
+        Ok((statement, genesis, attached))
     });
     let verified = verified.transpose()?;
     let Some(path) = &args.out else {
@@ -349,33 +241,6 @@ pub fn proof(ctx: &Context, command: &ProofCommand) -> CliResult {
         return Ok(());
     };
     write_proof(ctx, path, &text, verified)
-}
-
-fn bad_proof(error: impl std::fmt::Display) -> CliError {
-    CliError::new("bad_proof", error).hint("fetch it again: kanjo proof … --out FILE")
-}
-
-/// Parses a proof file that should belong to the ledger `chain`. An error names its `source`.
-fn parse(source: impl std::fmt::Display, text: &str, chain: ChainId) -> CliResult<ProofFile> {
-    #[derive(Deserialize)]
-    struct Origin {
-        chain: ChainId,
-    }
-    let other_chain =
-        || Some(serde_json::from_str::<Origin>(text).ok()?.chain).filter(|it| *it != chain);
-    ProofFile::from_json(text).map_err(|error| match error {
-        FileError::Version(_) => CliError::unsupported_format(format!("{source}: {error}")),
-        // A proof names its genesis only by the chain id, and records differ between genesis
-        // versions. So only a file of the expected ledger is known to be damaged.
-        FileError::Malformed(detail) if let Some(other) = other_chain() => {
-            CliError::unsupported_format(format!(
-                "{source}: the proof belongs to another ledger, {other}, and is in a format that \
-                    this build does not read ({detail})"
-            ))
-            .hint("check it with the genesis of that ledger, and the build that created it")
-        }
-        _ => bad_proof(format!("{source}: {error}")),
-    })
 }
 
 /// Reads a proof file that should belong to the ledger `chain`, without verifying it.
@@ -387,7 +252,7 @@ fn write_proof(
     ctx: &Context,
     path: &Path,
     text: &str,
-    verified: Option<(Statement, Genesis, Related)>,
+    verified: Option<(Statement, Genesis, Attachments)>,
 ) -> CliResult {
     std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
     let statement = verified.as_ref().map(|(statement, ..)| statement);
@@ -396,9 +261,9 @@ fn write_proof(
     ctx.output(&json!({ "file": path, "bytes": text.len(), "statement": statement }), || {
         say!("Proof written to {}, {} bytes.", bold(&path.display().to_string()), text.len());
         match verified.as_ref().zip(book.as_ref()) {
-            Some(((statement, genesis, related), book)) => {
-                let labels = Labels::new(book, &related.records).quiet();
-                print_statement(statement, genesis, &related.captures, &labels);
+            Some(((statement, genesis, attached), book)) => {
+                let labels = Labels::new(book, &attached.records).quiet();
+                print_statement(statement, genesis, attached, &labels);
             }
             None => ctx.suggest(&format!("proof check {} --genesis GENESIS_FILE", path.display())),
         }
@@ -447,9 +312,8 @@ fn fetch<'a>(
             (Ok(text), subject, out)
         }
         ProofCommand::Reversal { tx, token: symbol, out } => {
-            let token = token(symbol)?;
-            let subject = row(Table::Reversals, RowKey::reversal(*tx, token));
-            (client.proof_of_reversal(*tx, token), subject, out)
+            let (text, token) = fetch_reversal(session, *tx, token(symbol)?)?;
+            (Ok(text), row(Table::Reversals, RowKey::reversal(*tx, token)), out)
         }
         ProofCommand::Link { .. } | ProofCommand::Check(_) => {
             return Err(CliError::usage("this command takes an existing proof"));
@@ -458,40 +322,67 @@ fn fetch<'a>(
     Ok((text?, subject, out))
 }
 
+/// Fetches the proof of how the payments of a transaction in `token` were reversed, and returns it
+/// with the token that it is about. Between banks, that is the payee's.
+fn fetch_reversal(
+    session: &Session,
+    id: TransactionId,
+    token: TokenId,
+) -> CliResult<(String, TokenId)> {
+    let client = &session.client;
+    let text = client.proof_of_reversal(id, token)?;
+    if let Proof::Reversal(proof) = parse("the node's proof", &text, session.status.chain)?.proof
+        && let Record::Reversal(reversal) = &proof.reversal.row.record
+    {
+        return Ok((text, reversal.token));
+    }
+    // An absence in a token that nobody got would say nothing.
+    match payees::other_token_only(&client.transaction(id)?, token) {
+        Some(other) => Ok((client.proof_of_reversal(id, other)?, other)),
+        None => Ok((text, token)),
+    }
+}
+
 fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     // The genesis comes first, because its version decides whether the proof can be parsed.
     let genesis = read_genesis(&args.genesis)?;
-    let Document { proof, mut related } = Document::read(&args.file, genesis.chain_id())?;
+    let document = Document::read(&args.file, genesis.chain_id())?;
     let book = ctx.home.book(genesis.chain_id())?;
     let subject = match (&args.expect, &args.wallet) {
         (Some(text), _) => {
-            let token = |text: &str| genesis_token(&genesis, text);
+            let token = |text: &str| {
+                genesis_token(&genesis, text)
+                    .or_else(|error| document.token(text, &genesis, &args.trust).ok_or(error))
+            };
             Some(parse_subject(&Names { book: &book, token: &token }, text)?)
         }
         (_, Some(wallet)) => Some(Subject::AboutWallet { wallet: book.wallet(wallet)? }),
         (None, None) => None,
     };
     let policy = TrustPolicy { subject, ..args.trust.policy() };
-    let statement = proof.check_with_policy(&genesis, &policy);
+    let statement = document.proof.check_with_policy(&genesis, &policy);
     let statement = statement.map_err(|error| proof_error(&error))?;
     let mut json = json!({ "ok": true, "statement": statement });
     if let (Some(fields), Some(order)) = (json.as_object_mut(), proven_order(&statement)) {
         fields.insert("order".to_owned(), json!(order));
     }
-    for file in &args.with {
-        related.push(read_proof(file, genesis.chain_id())?);
+    let further = args.with.iter().map(|file| read_proof(file, genesis.chain_id()));
+    let further = further.collect::<CliResult<Vec<_>>>()?;
+    let attached = document.verify_attachments(ctx, &statement, &genesis, &further, &args.trust)?;
+    let labels = Labels::new(&book, &attached.records).quiet();
+    if let Some(fields) = json.as_object_mut() {
+        let tokens = document.tokens().into_iter().filter_map(|token| {
+            let it = labels.token(token)?;
+            Some(json!({ "token": token, "symbol": it.symbol, "decimals": it.decimals }))
+        });
+        fields.insert("tokens".to_owned(), tokens.collect());
+        if let Fact::Transaction { transaction, receipt, .. } = &statement.fact {
+            let operations = &transaction.body.operations;
+            let movements = effects::movements(operations, receipt, &attached, &labels);
+            fields.insert("movements".to_owned(), movements);
+        }
     }
-    let Related { records, captures } =
-        Related::verify(ctx, &statement, &genesis, related, &args.trust)?;
-    let labels = Labels::new(&book, &records).quiet();
-    if let (Some(fields), Fact::Transaction { transaction, receipt, .. }) =
-        (json.as_object_mut(), &statement.fact)
-    {
-        let movements =
-            effects::movements(&transaction.body.operations, receipt, &captures, &labels);
-        fields.insert("movements".to_owned(), movements);
-    }
-    ctx.output(&json, || print_statement(&statement, &genesis, &captures, &labels))
+    ctx.output(&json, || print_statement(&statement, &genesis, &attached, &labels))
 }
 
 /// Returns the order in a proven packet or receipt, if it holds one.
@@ -525,14 +416,14 @@ fn print_order(order: &Order) {
 fn print_statement(
     statement: &Statement,
     genesis: &Genesis,
-    captures: &[Posting],
+    attached: &Attachments,
     labels: &Labels<'_>,
 ) {
     say!("{} Verified against the genesis of {}:", green("✓"), bold(&genesis.name));
     say!();
     proven_order(statement).iter().for_each(print_order);
     if let Fact::Transaction { transaction, receipt, .. } = &statement.fact {
-        effects::print(&transaction.body.operations, receipt, captures, labels);
+        effects::print(&transaction.body.operations, receipt, attached, labels);
     }
     let text = statement.display(&|token, amount| labels.money(token, amount)).to_string();
     text.lines().for_each(|line| say!("  {line}"));

@@ -4,6 +4,7 @@
 //! labels and payee names in its files are the node's word. With `--unverified` all of it is, and
 //! the output says so.
 
+use super::document::Document;
 use crate::lookup;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
@@ -265,8 +266,8 @@ fn fetch_proven(
         whole = whole.append(fetch(Some(after))?, args.proof.is_some());
     }
     if let Some(path) = &args.proof {
-        let too_long = |error| CliError::new("bad_proof", error).hint("choose a shorter period");
-        let text = whole.file.to_json().map_err(too_long)?;
+        let text = Document::fetch(session, whole.file.clone()).to_json();
+        let text = text.map_err(|error| error.hint("choose a shorter period"))?;
         std::fs::write(path, text).map_err(|error| CliError::file(path, error))?;
     }
     let is_final = is_final(&whole, period, books);

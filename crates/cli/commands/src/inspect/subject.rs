@@ -28,7 +28,7 @@ pub(super) fn genesis_token(genesis: &Genesis, text: &str) -> CliResult<TokenId>
     let named = tokens.find(|(_, token)| token.symbol.eq_ignore_ascii_case(text));
     let number = named.map(|(number, _)| number).or_else(|| text.parse().ok());
     number.map(TokenId).ok_or_else(|| {
-        CliError::new("unknown_token", format!("the genesis has no token '{text}'"))
+        CliError::new("unknown_token", format!("neither the genesis nor the proof has '{text}'"))
             .hint("give the token's number instead")
     })
 }

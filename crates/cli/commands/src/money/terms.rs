@@ -80,7 +80,7 @@ fn current_terms(
     wallet: WalletId,
     token: TokenId,
 ) -> CliResult<Option<TermsRecord>> {
-    match session.proven.record(LedgerTable::Terms, RowKey::wallet_state(wallet, token))? {
+    match session.proven.own_record(LedgerTable::Terms, RowKey::wallet_state(wallet, token))? {
         Some(Record::Terms(terms)) => Ok(Some(*terms)),
         Some(_) => Err(listing::unexpected_record()),
         None => Ok(None),
@@ -147,7 +147,7 @@ fn show(ctx: &Context, wallet: &str, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
     let wallet = crate::lookup::wallet(&session, wallet)?;
-    crate::accounts::wallet::find(&session, wallet)?;
+    crate::accounts::balance::find(&session, wallet, token.id)?;
     let terms = current_terms(&session, wallet, token.id)?;
     let labels = Labels::of(&session);
     ctx.output(&json!({ "wallet": wallet, "token": token.id, "terms": terms }), || {

@@ -44,7 +44,7 @@ fn a_reversal_proof_shows_the_action_and_its_reason() {
         format!("transaction {}", receipt.id),
         format!("reversed in token 1 by action {}", action.id),
         "reason  COURT_ORDER 'file 7'".to_owned(),
-        "7 smallest units of token 1 taken from wallet".to_owned(),
+        "7 smallest units of token 1 reversed of what wallet".to_owned(),
         "block   height 1,".to_owned(),
     ] {
         assert!(text.contains(&part), "'{part}' in {text}");

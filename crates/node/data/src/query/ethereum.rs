@@ -9,10 +9,13 @@
 //! - A customer sees its own calls, the logs of facades that name one of its addresses, and the
 //!   logs of all other contracts. Of another's transaction with such a log, it sees the hash and
 //!   the place. Sums and bloom filters cover only what it sees.
+//! - An officer of a token also sees all logs of that token's facade.
 
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
+use crate::query::rows::{LedgerRows, RoleCache, WithRoleCache};
 use alloy_primitives::{B256, Bloom, BloomInput, Bytes, U64};
+use kanjo_auth::policy::{Reach, Viewer};
 use kanjo_evm::{EthereumTransaction, facade};
 use kanjo_types::contract::{ContractOperation, EvmCall, EvmLog};
 use kanjo_types::invariant::guaranteed;
@@ -158,13 +161,20 @@ impl EthereumBlock {
         };
         let is_own =
             |address| customer.is_none_or(|it| it.contains(&reader.ledger.read().user_of(address)));
+        let viewer = Viewer { reach: Reach::Own, users: customer.unwrap_or_default(), zones: &[] };
+        let roles = RoleCache::default();
+        let is_officer = |token| {
+            viewer.may_read_token(&WithRoleCache(LedgerRows(&reader.ledger.read()), &roles), token)
+        };
         let (mut count, mut gas, mut effects) = (0, 0, Vec::new());
         for entry in &block.entries {
             let (all, calls) = (logs_of(entry, address_of), calls(entry));
             let numbers = count..;
             count += all.len();
             let is_seen = |(_, (log, sender)): &(usize, (EvmLog, Option<Address>))| {
-                sender.is_some_and(is_own) || !is_foreign(log, is_own)
+                sender.is_some_and(is_own)
+                    || !is_foreign(log, is_own)
+                    || log.address.token().is_some_and(is_officer)
             };
             let logs: Vec<_> =
                 numbers.zip(all).filter(is_seen).map(|(at, (log, _))| (at, log)).collect();

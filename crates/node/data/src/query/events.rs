@@ -11,12 +11,12 @@ use crate::persist::index_keys::{find_retired, find_schedule_id};
 use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
-use crate::query::rows::{LedgerRows, newest_location};
+use crate::query::rows::{LedgerRows, RoleCache, WithRoleCache, newest_location};
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
 use kanjo_api::journal::{JournalEntry, PaymentLabel};
 use kanjo_api::payments::{History as _, earlier_labels, item_label};
-use kanjo_auth::policy::{Rows as _, Viewer};
+use kanjo_auth::policy::{Rows as _, Viewer, token_of_row};
 use kanjo_store::index::IndexError;
 use kanjo_types::journal::Item;
 use kanjo_types::label::{LabelSubject, LabelTarget};
@@ -128,6 +128,7 @@ impl EventScan<'_> {
         let (chain, height) = (self.reader.chain(), self.reader.tip().height);
         let (mut events, mut next_after) = (Vec::new(), after);
         let (mut page_bytes, mut read_bytes) = (0, 0);
+        let roles = RoleCache::default();
         let first = after.height + u64::from(after.is_end_of_block());
         'blocks: for at in (first..=height).take(SCAN_BLOCKS_MAX) {
             let (block, bytes) = self.cache.read(&self.reader.store.log, at)?;
@@ -137,7 +138,7 @@ impl EventScan<'_> {
                 return Err(EventScanError::UnknownEvent(after));
             }
             for entry in block.entries.iter().skip(skipped) {
-                let found = match self.events_of(entry, end.timeline, after) {
+                let found = match self.events_of(entry, end.timeline, after, &roles) {
                     Err(EventScanError::NotIndexed(_)) if !events.is_empty() => break 'blocks,
                     found => found?,
                 };
@@ -167,6 +168,7 @@ impl EventScan<'_> {
         entry: &Entry,
         timeline: u64,
         after: EventId,
+        roles: &RoleCache,
     ) -> Result<Vec<Event>, EventScanError> {
         if self.wallet.is_some_and(|wallet| !may_concern(entry, wallet)) {
             return Ok(Vec::new());
@@ -176,7 +178,11 @@ impl EventScan<'_> {
         let body = decode_signed(&entry.raw).map_err(undecodable)?.0.body;
         let written = entry.rows.iter().map(|row| &row.record);
         if !viewer.reads_ledger()
-            && !viewer.may_know_of(&LedgerRows(&ledger.read()), &body, written)
+            && !viewer.may_know_of(
+                &WithRoleCache(LedgerRows(&ledger.read()), roles),
+                &body,
+                written,
+            )
         {
             return Ok(Vec::new());
         }
@@ -217,20 +223,8 @@ impl EventScan<'_> {
             });
         }
         if !self.viewer.reads_ledger() {
-            let (viewer, ledger) = (self.viewer, source.ledger.read());
-            let rows = LedgerRows(&ledger);
-            facts.retain_mut(|Fact { event, row, reason_row, .. }| {
-                event.wallets.retain(|wallet| viewer.may_read_wallet(&rows, *wallet));
-                event.withhold_reason(|payer| viewer.may_read_wallet(&rows, payer));
-                event
-                    .justification
-                    .take_if(|_| !reason_row.is_some_and(|it| viewer.may_read(&rows, it)));
-                match row {
-                    Some(Record::Suspension(it)) => viewer.may_read_user(it.user),
-                    Some(row) => viewer.may_read(&rows, row),
-                    None => !event.wallets.is_empty() || !source.entry.result.is_ok(),
-                }
-            });
+            let (ledger, is_failed) = (source.ledger.read(), !source.entry.result.is_ok());
+            facts.retain_mut(|fact| self.redact(&LedgerRows(&ledger), fact, is_failed));
             if facts.is_empty() && self.wallet.is_none() {
                 facts.push(source.outcome());
             }
@@ -250,6 +244,32 @@ impl EventScan<'_> {
         facts.iter_mut().rev().skip(1).for_each(|fact| fact.event.continued = true);
         facts.truncate(if self.is_summary { 1 } else { usize::MAX });
         facts
+    }
+
+    /// Removes from a fact what the client may not read, and returns whether it may read the rest.
+    fn redact(&self, rows: &LedgerRows<'_>, fact: &mut Fact<'_>, is_failed: bool) -> bool {
+        let (viewer, row, reason_row) = (self.viewer, fact.row, fact.reason_row);
+        let event = &mut fact.event;
+        let row_token = row.and_then(token_of_row);
+        let (token, between_banks) = (event.token().or(row_token), event.between_banks());
+        // Between banks, each wallet is the business of its own bank only.
+        let may_read = |wallet: WalletId| match (between_banks, token) {
+            (Some((payee, token)), _) if wallet != payee => {
+                viewer.may_read_state(rows, wallet, token)
+            }
+            (_, Some(token)) => viewer.may_read_state(rows, wallet, token),
+            (_, None) => viewer.may_read_wallet(rows, wallet),
+        };
+        event.wallets.retain(|wallet| may_read(*wallet));
+        event.withhold_reason(may_read);
+        event.justification.take_if(|_| !reason_row.is_some_and(|it| viewer.may_read(rows, it)));
+        // An officer could otherwise learn the owner of any wallet by freezing it.
+        event.wallet.take_if(|it| row_token.is_some() && !viewer.may_read_wallet(rows, it.id));
+        match row {
+            Some(Record::Suspension(it)) => viewer.may_read_user(it.user),
+            Some(row) => viewer.may_read(rows, row),
+            None => !event.wallets.is_empty() || is_failed,
+        }
     }
 
     /// Gives each fact the external id of its object, if the client may read it.

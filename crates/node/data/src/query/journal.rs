@@ -68,8 +68,8 @@ pub fn entries(
     Ok(entries.into_iter().map(|entry| labeller.label(entry, &labels)).collect())
 }
 
-/// Returns the entries of a transaction that `viewer` may read: those of its wallets, or all if it
-/// reads the ledger. Takes the ledger's read lock.
+/// Returns the entries of a transaction that `viewer` may read: those of its wallets and of its
+/// tokens. Takes the ledger's read lock.
 pub fn unlabelled_entries(
     reader: &Reader,
     viewer: Viewer<'_>,
@@ -80,9 +80,10 @@ pub fn unlabelled_entries(
     let mut units = BTreeMap::new();
     {
         let ledger = reader.ledger.read();
+        let rows = LedgerRows(&ledger);
         lines.retain(|line| match line.account().wallet() {
-            Some(wallet) => viewer.may_read_wallet(&LedgerRows(&ledger), wallet),
-            None => viewer.reads_ledger(),
+            Some(wallet) => viewer.may_read_state(&rows, wallet, line.posting.token),
+            None => viewer.may_read_token(&rows, line.posting.token),
         });
         for token in lines.iter().map(|line| line.posting.token) {
             units.entry(token).or_insert_with(|| token_unit(&ledger, token));

@@ -71,6 +71,9 @@ pub struct Filter {
     pub external_id: Option<String>,
     /// The hold, bundle, request or schedule that made it.
     pub item: Option<Item>,
+    /// Whether the client reads the list only as an officer of `token`. It must then not page
+    /// through an index with other tokens' rows, whose places its cursors would show.
+    pub is_by_role: bool,
 }
 
 /// The filter that every payment passes, unless it has failed.
@@ -87,6 +90,7 @@ impl Default for Filter {
             author: None,
             external_id: None,
             item: None,
+            is_by_role: false,
         }
     }
 }
@@ -407,7 +411,7 @@ impl Source {
         states: &[(TokenId, u64, Location)],
         complete_from: u64,
     ) -> Result<Self, ScanError> {
-        if filter.status.is_some_and(PaymentStatus::is_returned) {
+        if filter.status.is_some_and(PaymentStatus::is_returned) && !filter.is_by_role {
             // Money can go back long after the period.
             let bounds = Bounds::new(reader, &(filter.time_ms.start..u64::MAX), cursor)?;
             let subject = index_keys::returns(filter.wallet);

@@ -83,7 +83,8 @@ fn hold_steps(versions: &[RowVersion]) -> Vec<PaymentStep> {
 }
 
 impl TransactionReader<'_> {
-    /// Returns whether the client signed for, made or received a posting of `transaction`.
+    /// Returns whether the client signed for, made or received a posting of `transaction`, or
+    /// reads its token.
     pub fn may_read_posting(&self, transaction: &StoredTransaction, posting: &Posting) -> bool {
         let (viewer, body) = (self.viewer, &transaction.body);
         let mut signers = std::iter::once(&body.author).chain(body.parties());
@@ -92,7 +93,8 @@ impl TransactionReader<'_> {
             // Why a scheduled payment bounced is the payer's business.
             let mut parties =
                 posting.states().take(if transaction.failure.is_some() { 1 } else { 2 });
-            parties.any(|(wallet, _)| viewer.may_read_wallet(&LedgerRows(&ledger), wallet))
+            parties
+                .any(|(wallet, token)| viewer.may_read_state(&LedgerRows(&ledger), wallet, token))
         };
         // Anyone may net queued payments, which gives no right to read them. Only its signers know
         // of a transaction that failed.
@@ -112,8 +114,9 @@ impl TransactionReader<'_> {
         let Some((other, payee)) = transaction.other_leg(number).zip(leg.to.party()) else {
             return false;
         };
+        let token = leg.to.other_token().unwrap_or(leg.token);
         let reads_payee =
-            self.viewer.may_read_wallet(&LedgerRows(&self.reader.ledger.read()), payee);
+            self.viewer.may_read_state(&LedgerRows(&self.reader.ledger.read()), payee, token);
         leg.to.wallet().is_some() != reads_payee
             && is_wanted(other)
             && self.may_read_posting(transaction, other)

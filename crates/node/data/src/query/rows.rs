@@ -8,6 +8,8 @@ use kanjo_types::record::{CoreTable, RowKey, Table};
 use kanjo_types::stored::{Location, Row};
 use kanjo_types::{ClientId, Hash, Record, RelationId, TokenId, UserId, WalletId};
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 /// The ledger's current rows, for the authorisation rule.
 pub struct LedgerRows<'a>(pub &'a Ledger);
@@ -31,6 +33,40 @@ impl Rows for LedgerRows<'_> {
 
     fn zone(&self, name: &str) -> Option<ClientId> {
         super::zones::clients(self.0).find(|client| client.name == name).map(|client| client.id)
+    }
+
+    fn issuer(&self, token: TokenId) -> Option<UserId> {
+        self.0.tokens().get(&token).map(|row| row.record.issuer)
+    }
+}
+
+/// For each token, whether one client is its officer. A scan of everyone's transactions thus looks
+/// up a token's roles once. It must not outlive the scan, because a role can end.
+#[derive(Default)]
+pub(crate) struct RoleCache(RefCell<BTreeMap<TokenId, bool>>);
+
+/// The ledger's current rows, with the roles of one client from a cache.
+pub(crate) struct WithRoleCache<'a>(pub(crate) LedgerRows<'a>, pub(crate) &'a RoleCache);
+
+impl Rows for WithRoleCache<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        self.0.owner(wallet)
+    }
+
+    fn record(&self, table: Table, key: RowKey) -> Option<Cow<'_, Record>> {
+        self.0.record(table, key)
+    }
+
+    fn zone(&self, name: &str) -> Option<ClientId> {
+        self.0.zone(name)
+    }
+
+    fn issuer(&self, token: TokenId) -> Option<UserId> {
+        self.0.issuer(token)
+    }
+
+    fn has_officer(&self, token: TokenId, users: &[UserId]) -> bool {
+        *self.1.0.borrow_mut().entry(token).or_insert_with(|| self.0.has_officer(token, users))
     }
 }
 
@@ -57,6 +93,10 @@ impl Rows for WithWrittenItems<'_> {
 
     fn zone(&self, name: &str) -> Option<ClientId> {
         self.rows.zone(name)
+    }
+
+    fn issuer(&self, token: TokenId) -> Option<UserId> {
+        self.rows.issuer(token)
     }
 }
 

@@ -6,8 +6,10 @@
 
 use crate::persist::blocks::HistoryError;
 use crate::query::reader::Reader;
+use crate::query::rows::LedgerRows;
 use crate::query::state_history::{Cancellation, ScanError};
 use kanjo_api::books::{Categories, Cutoff, Lookup, TrialSums};
+use kanjo_auth::policy::Viewer;
 use kanjo_ledger::state::rows::WalletRow;
 use kanjo_ledger::state::table::{Row, Table as RowTable};
 use kanjo_ledger::{Ledger, State};
@@ -37,16 +39,21 @@ pub struct TrialScan {
     next: Option<RowKey>,
 }
 
-/// Looks up the category of a wallet in the ledger's current rows.
+/// Looks up the category of a wallet in the ledger's current rows. A label that `viewer` may not
+/// read counts as absent.
 pub fn look_up(
     categories: &mut Categories,
     ledger: &Ledger,
+    viewer: Viewer<'_>,
     wallet: WalletId,
     owner: UserId,
 ) -> Lookup {
     let Ok(lookup) = categories.look_up(wallet, Some(owner), |table, key| {
         let rows = Some(ledger.auxiliary(table)).filter(|rows| !rows.is_empty());
         let row = rows.and_then(|rows| rows.get(&key));
+        let row = row.filter(|it| {
+            table != Table::Labels || viewer.may_read(&LedgerRows(ledger), &it.record)
+        });
         Ok::<_, Infallible>(row.map(|row| (&row.record, row.location())))
     });
     lookup
@@ -112,6 +119,7 @@ impl TrialScan {
     /// final, and then call [`TrialScan::roll_back`]. A pass sets aside about `memory_bytes`.
     pub fn new(
         reader: &Reader,
+        viewer: Viewer<'_>,
         token: TokenId,
         cutoff: Cutoff,
         default_category: Option<String>,
@@ -138,18 +146,19 @@ impl TrialScan {
         );
         let changed_max = memory_bytes / CHANGED_WALLET_BYTES;
         let mut it = Self { token, sums, changed_max, next: Some(RowKey::MIN) };
-        it.next_pass(reader);
+        it.next_pass(reader, viewer);
         it
     }
 
     /// Makes the next pass, after the last was rolled back. Returns `false` if none was left.
-    pub fn next_pass(&mut self, reader: &Reader) -> bool {
+    pub fn next_pass(&mut self, reader: &Reader, viewer: Viewer<'_>) -> bool {
         let Some(first) = self.next else { return false };
         self.next = scan(reader, State::states, first, |ledger, states| {
             let mut owner_of = owners(ledger);
             for state in states.iter().filter(|state| state.token == self.token) {
                 let owner = guaranteed(owner_of(state.wallet), "the wallet of a state exists");
-                let category = look_up(&mut self.sums.categories, ledger, state.wallet, owner);
+                let category =
+                    look_up(&mut self.sums.categories, ledger, viewer, state.wallet, owner);
                 let balances = Balances::new(state.balance, &state.extra());
                 self.sums.add_wallet(state.wallet, balances, category, state.location());
             }

@@ -4,7 +4,7 @@
 //! - Every answer is final, so `latest`, `safe`, `finalized` and `pending` are the same.
 //! - Only filters are kept between requests, and a gateway does not offer them.
 //! - A *customer*, which is a client without the scope `read-all`, learns no balance but its own
-//!   and those of contracts.
+//!   and those of contracts, except in the tokens of which it is an officer.
 //! - Each call of a batch counts against the client's rate.
 
 mod error;

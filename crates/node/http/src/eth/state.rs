@@ -15,6 +15,7 @@ use kanjo_ledger::{BlockContext, State};
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::query::ethereum::{block_hash, height_in};
 use kanjo_node_data::query::past_state::{self, PastError};
+use kanjo_node_data::query::rows::LedgerRows;
 use kanjo_types::contract::INPUT_BYTES_MAX;
 use kanjo_types::stored::Location;
 use kanjo_types::{Address, ResultCode};
@@ -25,6 +26,9 @@ use std::sync::LazyLock;
 
 pub(super) static SIMULATIONS: LazyLock<FairSemaphore> =
     LazyLock::new(|| FairSemaphore::per_four_cores(1));
+
+/// The selector of ERC-20's `balanceOf(address)`.
+const BALANCE_OF: [u8; 4] = [0x70, 0xa0, 0x82, 0x31];
 
 /// The call of `eth_call`. Unlike alloy's type, it refuses the fields that it does not support.
 #[derive(Deserialize)]
@@ -118,11 +122,20 @@ impl Rpc<'_> {
         self.on_state(&READERS, block, move |state, _| Ok(read(state, address))).await
     }
 
+    /// Returns whether `address` is the facade of a token that the client reads.
+    fn reads_facade(&self, address: Address) -> bool {
+        address.token().is_some_and(|token| {
+            self.client.viewer().may_read_token(&LedgerRows(&self.api.reader.ledger.read()), token)
+        })
+    }
+
     pub(super) async fn storage(&self, call: &Call<'_>) -> RpcResult {
         let (address, slot, block): (Address, U256, Option<BlockId>) = call.params(3)?;
-        if self.customer.is_some() && (address == Address::LEDGER || address.token().is_some()) {
+        let is_facade = address == Address::LEDGER || address.token().is_some();
+        if self.customer.is_some() && is_facade && !self.reads_facade(address) {
             return Err(RpcError::refused(
-                "a token's storage holds other customers' allowances, and needs the scope read-all",
+                "a token's storage holds other customers' allowances, and needs the scope read-all \
+                 or a role of the token",
             ));
         }
         let read =
@@ -151,7 +164,10 @@ impl Rpc<'_> {
     pub(super) async fn call(&self, call: &Call<'_>) -> RpcResult {
         let (request, id) = call_params(call)?;
         let message = self.message(request)?;
-        let customer = self.customer.clone();
+        // Any other call could go on to a token that the client does not read.
+        let is_readable = message.input.starts_with(&BALANCE_OF)
+            && message.to.is_some_and(|it| self.reads_facade(it));
+        let customer = self.customer.clone().filter(|_| !is_readable);
         let simulate = move |state: &State, block| {
             let simulated = state.simulate(block, message, customer.as_deref());
             let (outcome, _) = simulated.map_err(RpcError::withheld)?;

@@ -690,5 +690,7 @@ fn a_refusal_names_the_parameter_at_fault() {
     let before_genesis = it.get("trial-balance?token=JPY&date=2023-01-01").json();
     assert_eq!(before_genesis["lines"], serde_json::json!([]));
     let issuer = it.bank.key("issuer", &[Scope::ReadOwn], 0);
-    assert_code(&it.bank.send(Some(&issuer), "GET", "/v1/books?token=EUR"), 403, "forbidden");
+    assert_eq!(it.bank.send(Some(&issuer), "GET", "/v1/books?token=EUR").status, 200);
+    let customer = it.bank.key("customer", &[Scope::ReadOwn], 1);
+    assert_code(&it.bank.send(Some(&customer), "GET", "/v1/books?token=EUR"), 403, "forbidden");
 }

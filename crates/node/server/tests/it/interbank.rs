@@ -10,6 +10,7 @@ use kanjo_api::journal::{JournalPage, PaymentView};
 use kanjo_api::payments::{PaymentQuery, PaymentStatus};
 use kanjo_auth::Scope;
 use kanjo_client::Client;
+use kanjo_proof::{Fact, ProofFile};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::money::{AdminAction, Direction, FreezeTarget};
 use kanjo_types::policy::Policy;
@@ -122,6 +123,19 @@ fn every_list_has_a_payment_between_banks_once_with_its_returns() {
     assert_eq!(Vec::from_iter(found.entries.iter().map(|it| it.wallet)), [Some(wallets[PAYER])]);
     let position = admin.interbank_position(&TokenRef::Number(OTHER)).unwrap();
     assert_eq!((position.supply.0, position.net_position), (850, Amount(850).into()));
+}
+
+#[test]
+fn a_reversal_between_banks_is_proven_whichever_token_is_named() {
+    let it = start(SettlementMode::Netting);
+    let id = pay_and_return(&it).transaction;
+    for token in [EUR, OTHER] {
+        let text = it.bank.admin.proof_of_reversal(id, token).unwrap();
+        let checked = ProofFile::from_json(&text).unwrap().check(&it.bank.ledger.genesis);
+        let Fact::Reversal { reversal, .. } = checked.unwrap().fact else { panic!("a reversal") };
+        let taken = Vec::from_iter(reversal.moves.iter().map(|it| it.taken.0));
+        assert_eq!((reversal.original, reversal.token, taken), (id, OTHER, vec![50]));
+    }
 }
 
 /// `kanjo reverse` sends only the payee's wallet state, which does not show the payer's leg.

@@ -44,6 +44,7 @@ mod integrity;
 mod interbank;
 mod journal;
 mod money;
+mod officers;
 mod overload;
 mod passkeys;
 mod payee_names;

@@ -49,7 +49,7 @@ fn a_reference_finds_its_postings_also_from_a_rebuilt_index() {
     std::fs::remove_dir_all(bank.ledger.data().join("index")).unwrap();
     bank.node = bank.ledger.start();
     assert_eq!(search(&bank, "reference=rent"), [[7, 5, 3, 1]]);
-    let key = bank.key("payer", &[Scope::ReadOwn], 0);
+    let key = bank.key("payee", &[Scope::ReadOwn], 1);
     for path in ["/v1/journal?reference=rent", "/v1/tokens/1/holders"] {
         assert_eq!(bank.send(Some(&key), "GET", path).status, 403, "{path}");
     }

@@ -1,7 +1,7 @@
 //! Payments between the customers of banks that settle in a confidential netting.
 
 use crate::banks::NAMES;
-use crate::rounds::{EUR, Network, done, on_ledger, until};
+use crate::rounds::{EUR, Network, done, ended, on_ledger, until};
 use kanjo_client::TransactionBuilder;
 use kanjo_client::api::{SubmitOutcome, TokenRef};
 use kanjo_terminal::config::secret;
@@ -9,8 +9,9 @@ use kanjo_terminal::control::{Request, Response};
 use kanjo_terminal::service::RunningTerminal;
 use kanjo_testing::copy_dir;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
+use kanjo_types::record::RowKey;
 use kanjo_types::transaction::CreateToken;
-use kanjo_types::{Amount, Operation, ResultCode, TokenId};
+use kanjo_types::{Amount, Operation, Record, ResultCode, Table, TokenId};
 use std::fs;
 use std::time::Duration;
 
@@ -80,6 +81,33 @@ impl Network {
     fn settled(&self, bank: usize) -> Vec<u128> {
         let position = self.client.interbank_position(&TokenRef::Number(TOKENS[bank]));
         position.expect("read").agreements.iter().map(|it| it.sent.settled.0).collect()
+    }
+
+    /// Confirms by hand that Asa has settled this total with Botan.
+    fn confirm(&self, total: u128) {
+        let (token, other, settled) = (TOKENS[BOTAN], TOKENS[ASA], Amount(total));
+        let confirm = Operation::ConfirmSettlement { token, other, settled };
+        assert_eq!(self.as_bank(BOTAN, confirm), ResultCode::Ok);
+    }
+
+    /// Waits until each bank has posted this many messages in the latest round.
+    async fn until_posted(&self, expected: [u8; 3]) {
+        let key = RowKey::item(on_ledger(&self.banks, "Botan").netting.0);
+        let is_posted = || match self.client.record(Table::Nettings, key).expect("read").record {
+            Record::Netting(it) => it.message_counts.iter().zip(expected).all(|(a, b)| *a >= b),
+            other => panic!("{other:?}"),
+        };
+        until(&format!("the banks have posted {expected:?}"), is_posted).await;
+    }
+
+    /// Runs a round that settles everything, and asserts the hidden balances that it leaves.
+    async fn settle_all(&self, round: u64, balances: [i128; 3]) {
+        done(&self.banks, "Cha", &Request::OpenRound);
+        for name in NAMES {
+            ended(&self.banks, name, round, "settled").await;
+        }
+        assert_eq!(NAMES.map(|it| on_ledger(&self.banks, it).balance), balances);
+        self.until_positions([0; 3]).await;
     }
 
     async fn until_positions(&self, expected: [i128; 3]) {
@@ -167,4 +195,66 @@ async fn neither_a_lost_journal_nor_a_backup_nor_another_terminal_owes_a_payment
     let owed = network.banks.list("Asa").into_iter().map(|it| (it.reference, it.amount));
     let expected = [1, 2, 4, 8].map(|amount| (format!("interbank:2:3:{}", amount - 1), amount));
     assert_eq!(Vec::from_iter(owed), expected);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_round_does_not_pay_what_was_confirmed_by_hand() {
+    let mut network = Network::with_deposit_tokens().await;
+    done(&network.banks, "Asa", &Request::PayIn(500, false));
+    assert_eq!(network.pay(ASA, BOTAN, 70), ResultCode::Ok);
+    network.until_positions([-70, 70, 0]).await;
+    network.confirm(20);
+    network.until_positions([-50, 50, 0]).await;
+
+    // A lost journal credits nothing twice, and the round follows the confirmation at once.
+    network.stop(BOTAN).await;
+    fs::remove_dir_all(network.banks.path("Botan").join("journal")).expect("removed");
+    network.resume(BOTAN, Some(BOTAN)).await;
+    network.banks.wait_until("Botan", |others| others.iter().all(|it| it.reconciled)).await;
+    network.confirm(30);
+    network.settle_all(1, [460, 40, 0]).await;
+    until("Botan confirms the rest", || network.settled(ASA) == [70, 0]).await;
+
+    // Without a limit, the creditor pays back only what it has been paid.
+    assert_eq!(network.pay(ASA, BOTAN, 9), ResultCode::Ok);
+    network.until_positions([-9, 9, 0]).await;
+    let (token, other) = (TOKENS[BOTAN], TOKENS[ASA]);
+    let position = network.client.interbank_position(&TokenRef::Number(token)).expect("read");
+    let terms = InterbankTerms { limit: Amount(0), ..position.agreements[0].terms };
+    let lower = Operation::SetInterbankTerms { token, other, terms };
+    assert_eq!(network.as_bank(BOTAN, lower), ResultCode::Ok);
+    network.confirm(79);
+    done(&network.banks, "Cha", &Request::OpenRound);
+    network.until_positions([9, -9, 0]).await;
+    assert_eq!(on_ledger(&network.banks, "Botan").balance, 49);
+    ended(&network.banks, "Cha", 2, "settled").await;
+    network.settle_all(3, [460, 40, 0]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_confirmed_after_the_creditors_proof_comes_back_in_the_next_round() {
+    let mut network = Network::with_deposit_tokens().await;
+    done(&network.banks, "Asa", &Request::PayIn(500, false));
+    assert_eq!(network.pay(ASA, BOTAN, 70), ResultCode::Ok);
+    assert_eq!(network.pay(ASA, CHA, 5), ResultCode::Ok);
+    network.until_positions([-75, 70, 5]).await;
+
+    // The round waits first for Asa's tallies, and then for Cha's proof.
+    network.stop(ASA).await;
+    done(&network.banks, "Cha", &Request::OpenRound);
+    network.until_posted([0, 1, 1]).await;
+    network.stop(CHA).await;
+    network.resume(ASA, Some(ASA)).await;
+    network.until_posted([2, 2, 1]).await;
+    network.stop(BOTAN).await;
+    network.confirm(30);
+    network.resume(CHA, Some(CHA)).await;
+    until("the round", || on_ledger(&network.banks, "Asa").balance == 425).await;
+    // This one confirms what the round has paid.
+    network.confirm(70);
+
+    network.resume(BOTAN, None).await;
+    network.until_positions([30, -30, 0]).await;
+    ended(&network.banks, "Cha", 1, "settled").await;
+    network.settle_all(2, [455, 40, 5]).await;
 }

@@ -112,7 +112,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
         args.originals.iter().chain(&args.follow).map(|it| it.transaction).collect();
     let unknown = || {
         CliError::new("unknown_transaction", "one of the transactions is not in any final block")
-            .hint("check the ids: kanjo tx show TX")
+            .hint("check the ids, and that your credential is for a holder of a role of the token")
     };
     let fetch = |id| session.client.evidence(id).optional()?.ok_or_else(unknown);
     let evidence = named.into_iter().map(fetch).collect::<CliResult<Vec<_>>>()?;
@@ -219,8 +219,8 @@ impl Reversal<'_> {
         let side = |it: &Step<'_>| if args.reinstate { it.posting.from } else { it.posting.to };
         let paying = plan.payments.iter().chain(&plan.trail).filter_map(|it| side(it).wallet());
         for wallet in paying.filter(|_| is_default).collect::<BTreeSet<_>>() {
-            let balances = session.client.wallet_page(wallet, token.id)?.balances;
-            if balances.iter().any(|it| it.token == token.id && is_debit_normal(it)) {
+            let balance = session.client.wallet_balance(wallet, token.id).optional()?;
+            if balance.as_ref().is_some_and(is_debit_normal) {
                 note(&format!(
                     "{} is in a debit category, so the issuer lends what it lacks; to prevent \
                      that, pass --no-overdraw",

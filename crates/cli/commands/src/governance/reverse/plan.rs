@@ -155,9 +155,11 @@ fn steps_of<'e>(
     let leaves_bank = |it: &Posting| it.token == token && it.to.other_token().is_some();
     for original in named.iter().filter(|it| it.transaction == transaction) {
         // Only the leg that credits the payee can be reversed, but the id of either leg names it.
+        // A bank's evidence shows only its own leg.
         let number = original.payment.map(|id| {
-            let is_debit =
-                postings.get(&id.posting).is_some_and(|it| it.to.other_token().is_some());
+            let before = id.posting.checked_sub(1).and_then(|it| postings.get(&it));
+            let is_debit = before.is_some_and(|it| it.from.other_token().is_some())
+                || postings.get(&id.posting).is_some_and(|it| it.to.other_token().is_some());
             id.posting.saturating_sub(is_debit.into())
         });
         let is_meant = |posting: u32| number.is_none_or(|it| it == posting);

@@ -7,6 +7,7 @@ use kanjo_api::SubmitOutcome;
 use kanjo_auth::Scope;
 use kanjo_evm_abi::IKanjoToken::{allowanceCall, approveCall, transferFromCall};
 use kanjo_store::disk::RealDisk;
+use kanjo_types::money::{AdminAction, Grant, Role};
 use kanjo_types::policy::ClassLimits;
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::transaction::CreateToken;
@@ -266,4 +267,30 @@ fn a_customer_learns_whether_a_payment_fits_anothers_funds_or_limit_only_by_maki
     }
     assert_eq!([more, all].map(|input| it.call(YEN, input)), [HIDDEN, "ok"]);
     it.close();
+}
+
+#[test]
+fn an_officer_reads_the_balances_and_logs_of_its_token_only() {
+    let it = Branch::open();
+    let (Branch { bank, rpc, .. }, other) = (&it, Address::of_token(crate::common::VSM));
+    let holder = bank.address(2);
+    bank.run(3, vec![bank.call(3, YEN, transfer(holder, 777))]);
+    bank.run(3, vec![bank.call(3, other, transfer(holder, 424_242))]);
+    let reads = || {
+        let logs = rpc.get("eth_getLogs", json!([{ "fromBlock": "0x0" }]));
+        let amounts = Vec::from_iter(logs.as_array().unwrap().iter().map(|it| number(&it["data"])));
+        let balance = |token| it.simulate(token, balance_of(holder)).is_ok();
+        let storage = |token| rpc.ask("eth_getStorageAt", json!([token, "0x0"])).is_ok();
+        (amounts, [balance(YEN), storage(YEN), balance(other), storage(other)])
+    };
+    let appoint = |user: usize| {
+        let grant =
+            Grant { role: Role::Auditor, holders: vec![bank.ledger.users[user]], threshold: 1 };
+        let appointment = AdminAction::SetRole { token: JPY, grant };
+        bank.run(0, vec![crate::common::money::action(appointment, Vec::new())]);
+    };
+    appoint(1);
+    assert_eq!(reads(), (vec![777], [true, true, false, false]));
+    appoint(0);
+    assert_eq!(reads(), (vec![], [false; 4]));
 }
