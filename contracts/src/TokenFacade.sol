@@ -136,8 +136,10 @@ contract TokenFacade is ERC20("", "") {
 
     /// @notice Pays, and then calls `tokenReceived` if `to` is a contract (ERC-223).
     function transfer(address to, uint256 value, bytes calldata data) external returns (bool) {
-        (, address receiver, uint256 received) = _pay(msg.sender, to, value);
-        ERC223.notify(receiver, received, data);
+        (ILedger.Payment memory it, address receiver, uint256 received) =
+            _pay(msg.sender, to, value);
+        // A payout is only ordered here. The ledger logs it once the bank has paid.
+        if (it.isPaid || it.toContract) ERC223.notify(receiver, received, data);
         return true;
     }
 

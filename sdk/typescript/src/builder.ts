@@ -368,8 +368,9 @@ export class TransactionBuilder extends PlainBuilder {
     const users = this.#sortedParties().map(({ user }) => user);
     const operations: Operation[] = users.length > 0 ? [{ type: "parties", users }] : [];
     await this.appendTo(operations);
+    const removesGuardians = operations.some((it) => it.type === "set_guardians" && it.grant.holders.length === 0);
     return TransactionBody.parse({
-      version: 1,
+      version: removesGuardians ? 2 : 1,
       chain: this.kanjo.chain,
       author: this.author.user,
       valid_until_ms: Date.now() + this.kanjo.validForMs,

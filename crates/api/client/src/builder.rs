@@ -1,7 +1,7 @@
 //! The transaction builder.
 
 use kanjo_types::signature::SecretKey;
-use kanjo_types::transaction::{BODY_VERSION, Operation, SignedTransaction, TransactionBody};
+use kanjo_types::transaction::{Operation, SignedTransaction, TransactionBody};
 use kanjo_types::{ChainId, UserId};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -108,7 +108,7 @@ impl TransactionBuilder {
     pub fn body_with_salt(self, salt: u64) -> TransactionBody {
         let valid_for_ms = u64::try_from(self.valid_for.as_millis()).unwrap_or(u64::MAX);
         TransactionBody {
-            version: BODY_VERSION,
+            version: TransactionBody::version_for(&self.operations),
             chain: self.chain,
             author: self.author,
             valid_until_ms: self.now_ms.unwrap_or_else(now_ms).saturating_add(valid_for_ms),

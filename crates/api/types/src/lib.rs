@@ -351,8 +351,9 @@ pub struct WalletView {
     pub label: Option<accounts::LabelView>,
     /// Whether the wallet is closed.
     pub closed: bool,
-    /// The deposit tokens in which the wallet is paid: those that its owner has named, or else
-    /// those that it has held. A payment in another bank's token arrives in one of these.
+    /// The deposit tokens in which the wallet is paid: those on record, or else the first that it
+    /// got, or else those of its owner or sponsor. A payment in another bank's token arrives in one
+    /// of these.
     #[schema(value_type = Vec<schema::TokenId>)]
     pub banks: Vec<TokenId>,
     /// Balances, in ascending order of token id. A response has at most [`PAGE_MAX`].

@@ -326,8 +326,10 @@ pub fn print_action_status(
     record: &ActionRecord,
 ) -> CliResult<Option<String>> {
     let labels = Labels::of(session);
+    let changes_guardians = matches!(record.action, AdminAction::SetGuardians { .. });
     let head = match record.status {
         ActionStatus::Proposed => "Proposed, awaiting approval",
+        ActionStatus::Waiting(_) if changes_guardians => "Waiting for the guardians' delay",
         ActionStatus::Waiting(_) => "Approved, not executed yet",
         ActionStatus::Done => "Done",
         ActionStatus::Rejected => "Rejected",
@@ -353,6 +355,11 @@ pub fn print_action_status(
             say!("  needs   another {role} by {}: {awaited}", utc(record.expires_ms));
             let first = open.first().map(|user| session.user_label(*user));
             Ok(first.map(|first| format!("action approve {id} --as {first}")))
+        }
+        ActionStatus::Waiting(ready_ms) if changes_guardians => {
+            say!("  waits   until {}; the user or a guardian can veto it", utc(ready_ms));
+            say!("  veto    kanjo recovery veto {id} --as NAME");
+            Ok(None)
         }
         ActionStatus::Waiting(ready_ms) => {
             say!("  signers {}", names(&record.approved_by));

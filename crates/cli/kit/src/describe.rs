@@ -497,13 +497,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         Operation::EraseAttribute { user, name } => {
             format!("declare attribute {name} of {} erased", labels.user(*user))
         }
-        Operation::SetGuardians { grant, delay_ms } => {
-            format!(
-                "appoint {}, with a delay of {}",
-                grant_text(grant, labels),
-                duration(*delay_ms)
-            )
-        }
+        Operation::SetGuardians { grant, delay_ms } => guardians_text(grant, *delay_ms, labels),
         Operation::Action { request, evidence, .. } => {
             let (action, reason) =
                 (action_text(&request.action, labels), reason_text(&request.reason));
@@ -870,6 +864,13 @@ pub fn grant_text(grant: &Grant, labels: &Labels<'_>) -> String {
     format!("{} {holders}", grant.role.name())
 }
 
+fn guardians_text(grant: &Grant, delay_ms: u64, labels: &Labels<'_>) -> String {
+    if grant.holders.is_empty() {
+        return "remove the guardians".to_owned();
+    }
+    format!("appoint {}, with a delay of {}", grant_text(grant, labels), duration(delay_ms))
+}
+
 /// Lists a role's holders, with the approval threshold if there are several.
 pub fn holders_text(holders: &[UserId], threshold: u8, labels: &Labels<'_>) -> String {
     let names: Vec<String> = holders.iter().map(|id| labels.user_short(*id)).collect();
@@ -970,6 +971,9 @@ pub fn action_text(action: &AdminAction, labels: &Labels<'_>) -> String {
         }
         AdminAction::Recover { user, access } => {
             format!("give {} new keys: {}", labels.user_short(*user), keys(access))
+        }
+        AdminAction::SetGuardians { user, grant, delay_ms } => {
+            format!("{}: {}", labels.user_short(*user), guardians_text(grant, *delay_ms, labels))
         }
         AdminAction::Audit { height, header, .. } => {
             format!("block {height} was audited, header {}", short(header))

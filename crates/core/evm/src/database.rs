@@ -105,7 +105,7 @@ impl revm::Database for Database<'_> {
     fn basic(&mut self, address: EvmAddress) -> Result<Option<AccountInfo>, Abort> {
         let address = from_alloy(address);
         if let Some(token) = address.token() {
-            return Ok(self.0.token(token).map(|_| facade::ACCOUNT.clone()));
+            return Ok(self.0.token(token).map(|_| facade::account(self.0.protocol()).clone()));
         }
         if let Some(account) = predeploy::account(address) {
             return Ok(Some(account.clone()));

@@ -8,19 +8,26 @@ use kanjo_evm_abi::{IKanjoToken, to_alloy, word};
 use kanjo_types::contract::{EvmLog, EvmStorageRecord};
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::zone::payload::OrderOutcome;
-use kanjo_types::{Address, Amount, Hash, OrderId, Record, ResultCode, TokenId};
+use kanjo_types::{Address, Amount, Hash, OrderId, Record, ResultCode, TokenId, protocol};
 use revm::state::AccountInfo;
 use std::sync::LazyLock;
 
-/// The account of every facade.
-pub(crate) static ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {
+static ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {
     account_of(include_str!("../../../../contracts/artifacts/TokenFacade.runtime.hex"))
 });
+static FIRST_ACCOUNT: LazyLock<AccountInfo> = LazyLock::new(|| {
+    account_of(include_str!("../../../../contracts/released/TokenFacade.protocol-1.runtime.hex"))
+});
 
-/// Returns the runtime code of every facade.
+/// Returns the account of every facade under a protocol version.
+pub(crate) fn account(protocol: u8) -> &'static AccountInfo {
+    if protocol == protocol::FIRST { &FIRST_ACCOUNT } else { &ACCOUNT }
+}
+
+/// Returns the runtime code of every facade under a protocol version.
 #[must_use]
-pub fn code() -> Vec<u8> {
-    code_of(&ACCOUNT)
+pub fn code(protocol: u8) -> Vec<u8> {
+    code_of(account(protocol))
 }
 
 /// Returns the ERC-20 event of a transfer.

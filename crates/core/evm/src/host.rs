@@ -51,6 +51,9 @@ pub struct Order {
 
 /// A ledger in the middle of a transaction. Reads include that transaction's writes.
 pub trait Host {
+    /// Returns the protocol version whose rules apply.
+    fn protocol(&self) -> u8;
+
     /// Returns a row of one of the EVM's tables.
     fn read(&self, table: Table, key: RowKey) -> Option<&Record>;
 

@@ -477,6 +477,9 @@ impl Display for ActionLine<'_> {
                 write!(f, "give the role {role} to {threshold} of {holders} holders")
             }
             AdminAction::Recover { user, .. } => write!(f, "give user {user} new keys"),
+            AdminAction::SetGuardians { user, .. } => {
+                write!(f, "change the guardians of user {user}")
+            }
             AdminAction::Audit { token, height, .. } => {
                 write!(f, "record an audit of block {height} for token {token}")
             }

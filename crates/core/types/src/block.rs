@@ -70,9 +70,10 @@ pub struct Header {
     /// [Hash](crate::Membership::hash) of the membership that certifies the next block. It lets a
     /// light client start from this header instead of the genesis.
     pub membership_hash: Hash,
-    /// Fees collected in the block.
+    /// Fees collected in the block. From protocol version 2, it omits banks' deposit tokens.
     pub fees: Vec<TokenAmount>,
-    /// The token supplies that the block changed, in ascending order of token id.
+    /// The token supplies that the block changed, in ascending order of token id. From protocol
+    /// version 2, it omits banks' deposit tokens.
     pub supply: Vec<SupplyChange>,
     /// The blocks of the sub-chains in order of their partitions; none unless the chain is split.
     pub sub_blocks: Vec<SubBlock>,

@@ -80,6 +80,8 @@ pub const TAG_TRANSACTION: Tag = Tag(b"kanjo/tx-id/v1\0\0");
 pub const TAG_WITNESS: Tag = Tag(b"kanjo/witness/1\0");
 /// One version of a record.
 pub const TAG_RECORD: Tag = Tag(b"kanjo/record/1\0\0");
+/// The hash of a spent wallet state, which a transaction record must not reveal.
+pub const TAG_SPENT: Tag = Tag(b"kanjo/spent/1\0\0\0");
 /// The postings that led to a version of a wallet state.
 pub const TAG_JOURNAL: Tag = Tag(b"kanjo/journal/1\0");
 /// A block header.

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 /// The most tokens that a wallet can name as those of its bank.
 pub const BANKS_MAX: usize = 8;
 
-/// The bank that a wallet's owner has named.
+/// The bank that is on record for a wallet.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct WalletBankRecord {
     /// The wallet.

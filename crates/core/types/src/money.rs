@@ -662,6 +662,16 @@ pub enum AdminAction {
         #[serde(default)]
         value_date: Option<Date>,
     },
+    /// Replaces a user's guardians after their delay, in which each of them can veto. Only the
+    /// operation `set_guardians` starts it.
+    SetGuardians {
+        /// The user.
+        user: UserId,
+        /// The new guardians. There are none if the user removes them.
+        grant: Grant,
+        /// Their delay, in milliseconds.
+        delay_ms: u64,
+    },
 }
 
 crate::compiled_once!(AdminAction);
@@ -691,7 +701,7 @@ impl AdminAction {
             | Self::Seize { .. }
             | Self::CancelClaim { .. } => Role::Reverser,
             Self::SetPolicy { .. } | Self::SetRole { .. } => Role::Governor,
-            Self::Recover { .. } => Role::Guardian,
+            Self::Recover { .. } | Self::SetGuardians { .. } => Role::Guardian,
             Self::Audit { .. } => Role::Auditor,
             Self::ClosePeriod { .. } => Role::Accountant,
         }
@@ -715,7 +725,7 @@ impl AdminAction {
             | Self::ClosePeriod { token, .. }
             | Self::Book { token, .. }
             | Self::Audit { token, .. } => Scope::Token(*token),
-            Self::Recover { user, .. } => Scope::User(*user),
+            Self::Recover { user, .. } | Self::SetGuardians { user, .. } => Scope::User(*user),
         }
     }
 
@@ -737,6 +747,7 @@ impl AdminAction {
             | Self::SetTerms { .. }
             | Self::Reverse { .. }
             | Self::Recover { .. }
+            | Self::SetGuardians { .. }
             | Self::Audit { .. }
             | Self::Seize { .. }
             | Self::ClosePeriod { .. }
@@ -773,6 +784,7 @@ impl AdminAction {
             | Self::SetTerms { .. }
             | Self::SetRole { .. }
             | Self::Recover { .. }
+            | Self::SetGuardians { .. }
             | Self::Audit { .. }
             | Self::Seize { .. }
             | Self::Book { .. }
@@ -889,6 +901,7 @@ impl AdminAction {
             Self::Recover { access, .. } => {
                 Ok(access.check().map_err(|_| (Refusal::InvalidKeys, "access"))?)
             }
+            Self::SetGuardians { .. } => Err(ValidationError::new(Refusal::SystemOnly, "type")),
             Self::ClosePeriod { token, through, trial_balance, lines, .. } => {
                 Ok(check_closing(*token, *through, lines, *trial_balance)?)
             }
@@ -916,6 +929,12 @@ pub(crate) fn check_policy(policy: &Policy) -> ValidationResult {
 }
 
 impl Grant {
+    /// Returns the grant that removes a user's guardians.
+    #[must_use]
+    pub fn no_guardians() -> Self {
+        Self { role: Role::Guardian, holders: Vec::new(), threshold: 1 }
+    }
+
     /// Validates the holders and the threshold.
     ///
     /// # Errors

@@ -373,6 +373,10 @@ codes! {
         DatedInterbank = 237, "dated_interbank", "A payment to a customer of another bank cannot have a value date.";
         NotPrefundable = 238, "not_prefundable", "Prefunding needs the mode netting, and a settlement token that cannot be \
             seized.";
+        BankConsentNeeded = 239, "bank_consent_needed", "A wallet's new bank must agree, and so must the bank that it has on \
+            record. An issuer or approver of each token must sign too.";
+        RecoveryWaiting = 240, "recovery_waiting", "The guardians have approved a recovery, so they cannot be changed. Veto it \
+            first, or have them sign the change.";
     }
 }
 

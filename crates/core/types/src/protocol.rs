@@ -16,10 +16,13 @@
 
 /// The version of release 0.1.0.
 pub const FIRST: u8 = 1;
+/// The version from which a wallet's bank needs that bank's consent, a change of guardians waits,
+/// and spent states and banks' supplies are hidden.
+pub const SECOND: u8 = 2;
 /// The newest version that a release has. The formats and rules of later ones may change in place.
 pub const RELEASED: u8 = 1;
 /// The newest version of this build, at which a new ledger starts.
-pub const NEWEST: u8 = 2;
+pub const NEWEST: u8 = SECOND;
 /// A version for testing upgrades, which no release will have. A debug build supports it if the
 /// environment variable [`TEST_VARIABLE`] is set; a release build never does.
 ///

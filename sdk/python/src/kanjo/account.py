@@ -23,7 +23,6 @@ from .transaction import Receipt, Transaction
 if TYPE_CHECKING:
     from .client import Kanjo
 
-_BODY_VERSION = 1
 _PAYEE_NAME = "payee_name"
 # The names that a node accepts. Committing to another would withdraw the user's present name.
 _VALID_NAME = re.compile(
@@ -251,8 +250,12 @@ class TransactionBuilder(PlainOperations["TransactionBuilder"]):
         return self.kanjo.submit(self.sign())
 
     def _sign(self) -> Transaction:
+        removes_guardians = any(
+            isinstance(it, t.OperationSetGuardians) and not it.grant.holders
+            for it in self._operations
+        )
         body = t.TransactionBody(
-            version=_BODY_VERSION,
+            version=2 if removes_guardians else 1,
             chain=self.kanjo.chain,
             author=self.user,
             valid_until_ms=time.time_ns() // 1_000_000 + self.kanjo.valid_for_ms,

@@ -189,6 +189,12 @@ pub enum EventType {
     /// A user's guardians were appointed or removed.
     #[serde(rename = "user.guardians_changed")]
     UserGuardiansChanged,
+    /// A user asked to change its guardians. Each of them can veto that until their delay ends.
+    #[serde(rename = "user.guardians_change_requested")]
+    UserGuardiansChangeRequested,
+    /// A change of guardians was vetoed or withdrawn, or has lapsed.
+    #[serde(rename = "user.guardians_change_rejected")]
+    UserGuardiansChangeRejected,
     /// A guardian asked to replace a user's keys. The user can veto that.
     #[serde(rename = "user.recovery_requested")]
     UserRecoveryRequested,

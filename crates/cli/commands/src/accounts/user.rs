@@ -149,8 +149,8 @@ pub struct RotateArgs {
     user: String,
     #[command(flatten)]
     keys: KeysArgs,
-    /// The old keys were stolen: also end the schedules, allowances, guardians, table grants,
-    /// agreements and approvals that they gave, and dispute their holds.
+    /// The old keys were stolen: also end the schedules, allowances, table grants, agreements and
+    /// approvals that they gave, and dispute their holds.
     #[arg(long)]
     compromised: bool,
     /// Replace the keys only if the user is still at this version, as 'kanjo user show' printed it.
@@ -399,7 +399,10 @@ fn rotate(ctx: &Context, args: &RotateArgs) -> CliResult {
 fn print_revocation(session: &Session, user: UserId) {
     let name = session.user_label(user);
     say!("Standing authority of {} revoked.", bold(&name));
-    say!("  ended     schedules, allowances, guardians, table grants, agreements and approvals");
+    say!("  ended     schedules, allowances, table grants, agreements and approvals");
+    say!(
+        "  stay      guardians who have a delay; see: kanjo proof record authorities {name}/guardian"
+    );
     say!(
         "  disputed  open holds; to release one: kanjo hold release HOLD --as {name} --as OPERATOR"
     );

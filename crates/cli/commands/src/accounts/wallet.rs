@@ -13,15 +13,18 @@ use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::home::check_name;
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, group_digits, label_text, short, utc};
+use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{
-    AuthoredOperations, SendOutcome, SignArgs, access_of, print_sent, send, send_cosigned,
+    AuthoredOperations, SendOutcome, SignArgs, access_of, pick_signer, print_sent, send,
+    send_cosigned,
 };
 use kanjo_client::Page;
 use kanjo_types::journal::{Balances, Side};
 use kanjo_types::label::LabelTarget;
-use kanjo_types::record::{Record, WalletStateRecord};
-use kanjo_types::{Amount, Operation, SignedAmount, UserId, WalletId};
+use kanjo_types::money::Role;
+use kanjo_types::record::{Record, RowKey, Table as LedgerTable, WalletStateRecord};
+use kanjo_types::{Amount, Operation, ResultCode, SignedAmount, TokenId, UserId, WalletId};
 use serde_json::json;
 
 /// Wallets: open, list, show, history, watch, label, bank, close.
@@ -77,7 +80,8 @@ pub enum WalletCommand {
     },
     /// Name a wallet's bank, so that payments from other banks arrive in its token.
     #[command(after_help = "Example:\n  kanjo wallet bank carol BJPY\n\n\
-        The owner signs. Until it does, a wallet's bank is the one whose token it has held.")]
+        The owner signs, and so does an issuer or approver of each bank that the wallet joins or has\n\
+        on record. Without a record, its bank is the first whose token it got, or else its owner's.")]
     Bank {
         /// Wallet id or local name.
         wallet: String,
@@ -240,10 +244,40 @@ fn set_bank(ctx: &Context, wallet: &str, tokens: &[String], sign: &SignArgs) -> 
         none if none.is_empty() => "no longer names a bank".to_owned(),
         symbols => format!("is now paid in {symbols}"),
     };
-    let signers = [find(&session, wallet)?.owner];
+    let view = find(&session, wallet)?;
+    let mut signers = vec![view.owner];
+    for bank in deciding_banks(&session, &view, &tokens)? {
+        let bank = session.client.token(bank)?;
+        let officers = [Role::Issuer, Role::Approver].map(|it| holders(&bank, it).users).concat();
+        // Without such a key the ledger still accepts a wallet that the bank has approved.
+        if !officers.iter().any(|user| signers.contains(user)) {
+            signers.extend(pick_signer(ctx, &session, &officers, None, sign).ok());
+        }
+    }
     let operations = vec![Operation::SetBank { wallet, tokens }];
-    let sent = send_cosigned(ctx, &session, &signers, operations, sign)?;
+    let sent = send_cosigned(ctx, &session, &signers, operations, sign).map_err(|error| {
+        if error.code != ResultCode::BankConsentNeeded.code() {
+            return error;
+        }
+        error.hint("add --draft FILE, and have the bank sign that: kanjo tx sign FILE")
+    })?;
     print_sent(ctx, json, &sent, &format!("Wallet {} {done}.", session.wallet_label(wallet)), "")
+}
+
+/// Returns the banks that must agree if a wallet names `tokens`.
+fn deciding_banks(
+    session: &Session,
+    wallet: &WalletView,
+    tokens: &[TokenId],
+) -> CliResult<Vec<TokenId>> {
+    let recorded = match session.client.record(LedgerTable::WalletBanks, RowKey::wallet(wallet.id))
+    {
+        Ok(RecordView { record: Record::WalletBank(it), .. }) if it.tokens != tokens => it.tokens,
+        Err(error) if !error.is_not_found() => return Err(error.into()),
+        Ok(_) | Err(_) => Vec::new(),
+    };
+    let joined = tokens.iter().copied().filter(|token| !wallet.banks.contains(token));
+    Ok(joined.chain(recorded).collect())
 }
 
 fn close(ctx: &Context, wallet: &str, sign: &SignArgs) -> CliResult {

@@ -235,21 +235,10 @@ pub fn reject(ctx: &Context, args: &ApprovalArgs) -> CliResult {
     if let AdminAction::Recover { user, .. } = &record.action {
         candidates.insert(0, *user);
     }
-    reject_as(ctx, &session, &record, &candidates, args)
-}
-
-/// Rejects a proposal, signing as one of `candidates`.
-pub fn reject_as(
-    ctx: &Context,
-    session: &Session,
-    record: &ActionRecord,
-    candidates: &[UserId],
-    args: &ApprovalArgs,
-) -> CliResult {
-    let outcome = advance_proposal(ctx, session, candidates, args, |_| {
+    let outcome = advance_proposal(ctx, &session, &candidates, args, |_| {
         Ok(Operation::RejectAction { action: args.action })
     })?;
-    let labels = Labels::of(session);
+    let labels = Labels::of(&session);
     ctx.output(&outcome.json(json!({})), || {
         if outcome.record.is_some() {
             say!("{}: {}.", bold("Rejected"), action_text(&record.action, &labels));

@@ -14,6 +14,10 @@ struct EmptyHost {
 }
 
 impl Host for EmptyHost {
+    fn protocol(&self) -> u8 {
+        kanjo_types::protocol::NEWEST
+    }
+
     fn privacy(&self) -> Option<&dyn kanjo_evm::Privacy> {
         None
     }

@@ -114,6 +114,14 @@ impl State {
         if !terms.is_empty() {
             terms.prefetch(&RowKey::wallet_state(state.0, state.1), prefetch);
         }
+        // A wallet's bank is in its row, or else among the states that follow this key.
+        if !self.auxiliary(Table::InterbankAgreements).is_empty() {
+            let row =
+                self.auxiliary(Table::WalletBanks).prefetch(&RowKey::wallet(state.0), prefetch);
+            if row.is_some_and(|row| row.is_none()) {
+                self.states().prefetch(&(state.0, TokenId(0)), prefetch);
+            }
+        }
     }
 
     fn predict_label(

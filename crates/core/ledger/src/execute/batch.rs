@@ -95,7 +95,7 @@ fn set_hash(entry: &mut Entry, hash: Hash) {
 
 /// Makes each version of a fee receiver's state follow the one before it, instead of the committed
 /// one. Hashes those versions, and the transaction records that spend them.
-fn link_fees(entries: &mut [Entry]) {
+fn link_fees(entries: &mut [Entry], blinds: bool) {
     let mut newest = SmallVec::<[(Row, Location); 1]>::new();
     for entry in entries.iter_mut().filter(|entry| has_fee(entry)) {
         let at = location(entry);
@@ -114,6 +114,9 @@ fn link_fees(entries: &mut [Entry]) {
             let spent = guaranteed(entry.record.spent.last_mut(), "the receiver's is spent last");
             *spent = SpentState { state: before.hash, transaction: previous.transaction };
         }
+        if blinds {
+            entry.record.spent.iter_mut().for_each(SpentState::blind);
+        }
         set_hash(entry, entry.record.hash());
         let row = guaranteed(entry.rows.last_mut(), "the receiver's state is the last row");
         row.hash = row.record.hash();
@@ -122,9 +125,14 @@ fn link_fees(entries: &mut [Entry]) {
 }
 
 /// Hashes the transaction records of conflict-free payments, then the rows that link to them. The
-/// entries must be in order of position, and their journals must be hashed.
-pub(super) fn hash_records(entries: &mut [Entry]) {
-    link_fees(entries);
+/// entries must be in order of position, and their journals must be hashed. With `blinds`, it first
+/// blinds their spent states.
+pub(super) fn hash_records(entries: &mut [Entry], blinds: bool) {
+    link_fees(entries, blinds);
+    if blinds {
+        let without_fee = entries.iter_mut().filter(|entry| !has_fee(entry));
+        without_fee.flat_map(|entry| &mut entry.record.spent).for_each(SpentState::blind);
+    }
     let records = entries.iter().filter(|entry| !has_fee(entry)).map(|entry| &entry.record);
     let hashes = TransactionRecord::hashes(records);
     let without_fee = entries.iter_mut().filter(|entry| !has_fee(entry));
@@ -187,7 +195,7 @@ impl Ledger {
             }));
         }
         let mut entries = batch.hash_journals();
-        hash_records(&mut entries);
+        hash_records(&mut entries, self.state.blinds_spent_states(block));
         for entry in &entries {
             self.state.install_external_id(entry);
             self.state.install_states(entry);
@@ -247,8 +255,7 @@ impl State {
         time_ms: u64,
     ) -> Option<Footprint> {
         let Payment { states: [from, to], .. } = transaction.prepared().payment()?;
-        if from == to || !self.are_signers_current(transaction) || self.names_other_bank(to.0, to.1)
-        {
+        if from == to || !self.are_signers_current(transaction) || self.may_be_routed(to.0, to.1) {
             return None;
         }
         let (payer, payee) = (self.states().get(&from)?, self.states().get(&to)?);

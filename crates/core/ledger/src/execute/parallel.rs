@@ -145,7 +145,7 @@ impl SubChainTask<'_> {
             }
             let mut entries = batch.hash_journals();
             if !*has_fees {
-                hash_records(&mut entries);
+                hash_records(&mut entries, state.blinds_spent_states(*block));
             }
             executed.entries.append(&mut entries);
         }
@@ -327,7 +327,7 @@ impl State {
             (all.work, all.weight) = (all.work + work, all.weight + weight);
         }
         all.entries.sort_by_cached_key(|entry| entry.record.position);
-        hash_records(&mut all.entries);
+        hash_records(&mut all.entries, self.blinds_spent_states(block));
         vec![all]
     }
 }

@@ -1,5 +1,4 @@
-//! Agreements between banks, the banks that wallets name, and the settlement of what the banks owe
-//! each other.
+//! Agreements between banks, and the settlement of what they owe each other.
 //!
 //! # Invariants
 //! - An obligation is settled in one way only, because the mode cannot change while one is open.
@@ -15,14 +14,12 @@ use crate::transaction::roles::role_assignment;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
 use kanjo_netting::clearing::{Debt, clear};
-use kanjo_types::interbank::{
-    InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode, WalletBankRecord,
-};
+use kanjo_types::interbank::{InterbankFlow, InterbankRecord, InterbankTerms, SettlementMode};
 use kanjo_types::money::{FreezeTarget, Role, Scope};
 use kanjo_types::outcome::ResultCode;
+use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::Links;
-use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table};
-use kanjo_types::{Amount, TokenId, WalletId};
+use kanjo_types::{Amount, TokenId};
 
 /// The number of banks at which a round stops adding more distant ones, and the number of
 /// agreements that it reads of each. One bank could otherwise make all rounds exceed the limit on
@@ -108,26 +105,6 @@ fn fits_netting(tx: &Transaction<'_>, terms: &InterbankTerms) -> Result<bool, Re
     Ok(netting.token == terms.settlement_token && accounts.any(|it| it.member.user == owner))
 }
 
-pub(crate) fn set_bank(
-    tx: &mut Transaction<'_>,
-    wallet: WalletId,
-    tokens: &[TokenId],
-) -> OperationResult {
-    let owner = tx.owner_of(wallet).ok_or(ResultCode::UnknownWallet)?;
-    // A bank that opens a wallet for a new customer has no signature of that customer yet.
-    let sponsor = tx.sponsor_of(&owner).filter(|_| tx.committed().wallet(wallet).is_none());
-    if !tx.signed_by(&owner) && !sponsor.is_some_and(|it| tx.signed_by(&it)) {
-        return Err(ResultCode::NotWalletOwner);
-    }
-    tx.check_not_zone_wallet(wallet)?;
-    for &token in tokens {
-        tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
-        tx.check_not_zone_money(token, &[])?;
-    }
-    tx.put(WalletBankRecord { wallet, links: Links::default(), tokens: tokens.to_vec() });
-    Ok(())
-}
-
 pub(crate) fn confirm_settlement(
     tx: &mut Transaction<'_>,
     token: TokenId,
@@ -176,12 +153,8 @@ fn partners(
     token: TokenId,
     count: usize,
 ) -> Result<Vec<TokenId>, ResultCode> {
-    let ((first, last), mut partners) = (RowKey::range_of_token(token), Vec::new());
-    for row in tx.committed().range(Table::InterbankAgreements, first, last).take(count) {
-        tx.charge_work(OPERATION)?;
-        partners.extend(InterbankRecord::from_record(&row.record).map(|it| it.other));
-    }
-    Ok(partners)
+    let terms = tx.committed().terms_of(token).take(count);
+    terms.map(|it| tx.charge_work(OPERATION).map(|()| it.other)).collect()
 }
 
 /// Returns the bank of `token`, all that net with it, and the nearest of those that are connected

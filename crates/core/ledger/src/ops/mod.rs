@@ -12,6 +12,7 @@ pub mod money;
 pub(crate) mod netting;
 mod prefunding;
 pub mod tables;
+mod wallet_bank;
 pub(crate) mod zone;
 
 use crate::ops::books::{classify, define_category, import_entries, open_books};
@@ -19,14 +20,15 @@ use crate::ops::bridge::apply_bridge;
 use crate::ops::contract::apply_contract;
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
 use crate::ops::governance::approval::{
-    approve_action, expire_action, finish_action, order_action, reject_action, set_guardians,
+    approve_action, expire_action, finish_action, order_action, reject_action,
 };
 use crate::ops::governance::attribute::{erase_attribute, set_attribute};
+use crate::ops::governance::guardians::set_guardians;
 use crate::ops::governance::label::set_label;
 use crate::ops::governance::membership::change_membership;
 use crate::ops::governance::revocation::revoke_authority;
 use crate::ops::governance::suspension::set_suspended;
-use crate::ops::interbank::{confirm_settlement, net_interbank, set_bank, set_interbank_terms};
+use crate::ops::interbank::{confirm_settlement, net_interbank, set_interbank_terms};
 use crate::ops::money::booking::pay_interest;
 use crate::ops::money::bundle::{
     agree_bundle, decline_bundle, expire_bundle, propose_bundle, require,
@@ -55,6 +57,7 @@ use crate::ops::tables::define::define;
 use crate::ops::tables::lease::apply_staging_step;
 use crate::ops::tables::purge::purge_relation;
 use crate::ops::tables::write::write_table;
+use crate::ops::wallet_bank::set_bank;
 use crate::ops::zone::application::apply_zone;
 use crate::ops::zone::binding::add_postings_to_bindings;
 use crate::ops::zone::client::{register_zone, report_misbehaviour, revive_zone};

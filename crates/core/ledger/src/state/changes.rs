@@ -12,7 +12,7 @@ use kanjo_proof::state::LeafUpdate;
 use kanjo_types::block::{SupplyChange, TokenAmount};
 use kanjo_types::record::{self, Record, WalletStateRecord};
 use kanjo_types::stored::{Location, Row as StoredRow};
-use kanjo_types::{Amount, Hash, TokenId};
+use kanjo_types::{Amount, Hash, TokenId, protocol};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes of a block, as input for the state trees and the header.
@@ -20,9 +20,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct BlockEffects {
     /// The changed leaves, each once.
     pub leaves: Vec<LeafUpdate>,
-    /// The changed supplies, in ascending token order.
+    /// The changed supplies that are public, in ascending token order.
     pub supply: Vec<SupplyChange>,
-    /// The fees collected, in ascending token order.
+    /// The public fees collected, in ascending token order.
     pub fees: Vec<TokenAmount>,
 }
 
@@ -176,9 +176,14 @@ impl State {
     pub fn end_block(&mut self) -> BlockEffects {
         let leaves = self.take_leaves();
         self.assert_supplies();
-        let changed = std::mem::take(&mut self.changes.supply_changed);
-        let supply = changed.into_iter().filter_map(|token| self.supply_of(token)).collect();
+        let changed = std::mem::take(&mut self.changes.supply_changed).into_iter();
         let fees = std::mem::take(&mut self.changes.fees).into_iter();
+        // Everyone reads headers, and a bank's totals would show each payment to another bank.
+        let hides_banks = self.committed().protocol(self.latest_block()) >= protocol::SECOND;
+        let is_public =
+            |token: &TokenId| !hides_banks || !self.committed().is_deposit_token(*token);
+        let supply = changed.filter(is_public).filter_map(|token| self.supply_of(token)).collect();
+        let fees = fees.filter(|(token, _)| is_public(token));
         let fees = fees.map(|(token, amount)| TokenAmount { token, amount }).collect();
         self.changes.work = 0;
         self.changes.weight = 0;

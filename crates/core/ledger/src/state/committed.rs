@@ -7,6 +7,7 @@ use crate::state::relation_index::{KeyIndexes, RelationIndex};
 use crate::state::relations::live;
 use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
+use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::membership::Membership;
 use kanjo_types::quota::QuotaRecord;
 use kanjo_types::record::{AuxiliaryRecord, CoreTable, Record, RowKey, Table};
@@ -45,6 +46,34 @@ impl<'a> Committed<'a> {
     pub(crate) fn tokens_of(self, wallet: WalletId) -> impl Iterator<Item = TokenId> {
         let states = self.0.states.range(&(wallet, TokenId(0)), &(wallet, TokenId(u32::MAX)));
         states.map(|row| row.token)
+    }
+
+    /// Returns a number that orders a wallet's tokens by when it first got each. A wallet's states
+    /// share a partition and are never retired, so their slots are in that order.
+    pub(crate) fn arrival(self, wallet: WalletId, token: TokenId) -> Option<u32> {
+        let slot = |state: &State| state.states.slot_of(&(wallet, token));
+        match &self.0.archive {
+            Some(archive) => self.state_hash(wallet, token).and_then(|_| archive.current(slot)),
+            None => slot(self.0),
+        }
+    }
+
+    /// Returns whether the bank of `token` has set terms for another. Like a policy, its first
+    /// terms take effect from the next transaction.
+    pub(crate) fn is_deposit_token(self, token: TokenId) -> bool {
+        !self.is_empty(Table::InterbankAgreements) && self.terms_of(token).next().is_some()
+    }
+
+    /// Returns the terms that the bank of `token` has set for others, in order of their tokens.
+    pub(crate) fn terms_of(self, token: TokenId) -> impl Iterator<Item = &'a InterbankRecord> {
+        let (first, last) = RowKey::range_of_token(token);
+        let rows = self.range(Table::InterbankAgreements, first, last);
+        rows.filter_map(|row| InterbankRecord::from_record(&row.record))
+    }
+
+    /// Returns whether the guardians of `user` have approved a recovery that is still open.
+    pub(crate) fn has_waiting_recovery(self, user: UserId) -> bool {
+        self.0.indexes.has_waiting_recovery(user)
     }
 
     /// Returns a row of an auxiliary table.
@@ -207,6 +236,10 @@ impl<'a> Committed<'a> {
     /// Returns the protocol version whose rules apply in `block`. An activation earlier in the
     /// same block does not count yet.
     pub(crate) fn protocol(self, block: BlockContext) -> u8 {
-        self.0.membership_at(block.height).protocol
+        // Every payment asks, so the usual case must not touch a reference count.
+        if self.membership_changed(block) {
+            return self.0.membership_at(block.height).protocol;
+        }
+        self.0.membership.protocol
     }
 }

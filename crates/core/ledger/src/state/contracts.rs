@@ -35,7 +35,7 @@ impl State {
     #[must_use]
     pub fn code(&self, address: Address) -> Vec<u8> {
         if address.token().is_some_and(|token| self.tokens.contains(&token)) {
-            return facade::code();
+            return facade::code(self.committed().protocol(self.next_block()));
         }
         if let Some(code) = self.settings.contracts.as_ref().and_then(|_| predeploy::code(address))
         {

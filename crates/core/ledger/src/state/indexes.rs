@@ -1,7 +1,7 @@
 //! The indexes that are derived from the rows and kept in the state store: the timer queue, the
-//! open schedules and holds of each payer, the syncs that each zone waits for, the rows of user
-//! tables by height and by the items that they mention, and the wallets of each user in the tokens
-//! whose charter has limits per user.
+//! open schedules and holds of each payer, the syncs that each zone waits for, the approved
+//! recoveries of each user, the rows of user tables by height and by the items that they mention,
+//! and the wallets of each user in the tokens whose charter has limits per user.
 //!
 //! # Invariants
 //! - All but the last hold exactly the [entries](Entries) of the current rows.
@@ -15,6 +15,7 @@ use crate::state::rows::AuxiliaryRow;
 use crate::state::table::Row as _;
 use kanjo_cache::{Head, Kind, OrderedMap, Pool, Prefetch};
 use kanjo_types::invariant::guaranteed;
+use kanjo_types::money::AdminAction;
 use kanjo_types::policy::Amendments;
 use kanjo_types::record::auxiliary::{
     ActionStatus, BundleStatus, PaymentRequestStatus, PendingStatus, ScheduleRecord, ScheduleStatus,
@@ -49,11 +50,15 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
                 it.expires_ms.checked_add(1).filter(|_| it.status == BundleStatus::Open)?;
             Some((due_ms, Operation::DeclineBundle { bundle: it.id }))
         }
-        Record::Action(it) => {
-            let is_undecided = it.status == ActionStatus::Proposed;
-            let due_ms = it.expires_ms.checked_add(1).filter(|_| is_undecided)?;
-            Some((due_ms, Operation::RejectAction { action: it.id }))
-        }
+        Record::Action(it) => match (it.status, &it.action) {
+            (ActionStatus::Proposed, _) => {
+                Some((it.expires_ms.checked_add(1)?, Operation::RejectAction { action: it.id }))
+            }
+            (ActionStatus::Waiting(due_ms), AdminAction::SetGuardians { .. }) => {
+                Some((due_ms, Operation::FinishAction { action: it.id }))
+            }
+            _ => None,
+        },
         Record::Schedule(it) => (it.status == ScheduleStatus::Active)
             .then_some((it.next_ms, Operation::RunSchedule { schedule: it.id, version })),
         Record::Relation(it) => {
@@ -140,6 +145,9 @@ enum Index {
     Changes,
     /// The table and id of an item that the row [mentions](mentioned_items), and the row's table.
     Mentions,
+    /// The user of a waiting recovery that was approved under protocol version 2, which sets its
+    /// `replaces`. The stores of release 0.1.0 have no entries for earlier ones.
+    Recoveries,
 }
 
 /// Returns `tag` followed by `parts`. `fill` takes the place of whatever they leave out.
@@ -188,6 +196,12 @@ impl Entries {
                 let (token, age) = (it.token.0.to_be_bytes(), (!it.created_ms).to_be_bytes());
                 Some(entry(Index::Holds, &[&it.from.0, &token, &age], 0, inverted(key)))
             }
+            Record::Action(it) => match (&it.action, it.status) {
+                (AdminAction::Recover { user, .. }, ActionStatus::Waiting(_)) => {
+                    (!it.replaces.is_zero()).then(|| entry(Index::Recoveries, &[&user.0], 0, key))
+                }
+                _ => None,
+            },
             _ => None,
         };
         let change = if let Record::Row(it) = record {
@@ -243,6 +257,10 @@ impl Indexes {
     /// Returns the keys of a payer's active and waiting schedules, in ascending order.
     pub(crate) fn schedules_of(&self, payer: UserId) -> impl Iterator<Item = RowKey> + '_ {
         self.between(Index::Schedules, &[&payer.0], &[&payer.0]).map(key_in)
+    }
+
+    pub(crate) fn has_waiting_recovery(&self, user: UserId) -> bool {
+        self.between(Index::Recoveries, &[&user.0], &[&user.0]).next().is_some()
     }
 
     /// Returns the keys of a wallet's open holds in a token, newest first.

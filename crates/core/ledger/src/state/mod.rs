@@ -123,6 +123,11 @@ impl State {
         BlockContext { height: self.executed_height, time_ms: self.time_ms }
     }
 
+    /// Returns the block that follows the latest one, at the same time.
+    pub(crate) fn next_block(&self) -> BlockContext {
+        BlockContext { height: self.executed_height + 1, time_ms: self.time_ms }
+    }
+
     /// Returns the chain id.
     #[must_use]
     pub fn chain(&self) -> ChainId {

@@ -175,6 +175,8 @@ impl State {
                 },
             );
         }
+        past.membership = self.membership_at(bound.height);
+        past.executed_height = bound.height;
         past.archive = Some(archive);
         past
     }

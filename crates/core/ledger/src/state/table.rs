@@ -302,6 +302,12 @@ impl<R: Row> Table<R> {
         }
     }
 
+    /// Returns the slot of the row with `key` within its partition.
+    pub(super) fn slot_of(&self, key: &R::Key) -> Option<u32> {
+        let key = R::row_key(key);
+        Some(self.partition(key.partition())?.rows.get(&key.0.0)?.value.slot)
+    }
+
     /// Returns whether a row has `key`.
     #[inline]
     #[must_use]

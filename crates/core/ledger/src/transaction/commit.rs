@@ -18,7 +18,7 @@ use kanjo_types::record::{
 };
 use kanjo_types::row::RowRecord;
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, Row, hash_rows, spent_states};
-use kanjo_types::{Hash, Operation, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{Hash, Operation, TokenId, TransactionId, UserId, WalletId, protocol};
 
 /// For each written wallet state, whether it is the next one that the operations name.
 type NamedRows = smallvec::SmallVec<[bool; 2]>;
@@ -58,6 +58,11 @@ pub(crate) fn result_of(failure: Option<(ResultCode, u32)>) -> (ResultCode, Opti
 }
 
 impl State {
+    /// Returns whether the transactions of `block` [blind](SpentState::blind) what they spend.
+    pub(crate) fn blinds_spent_states(&self, block: BlockContext) -> bool {
+        self.committed().protocol(block) >= protocol::SECOND
+    }
+
     /// Builds the transaction's entry and, if it succeeded, commits the write set.
     pub(crate) fn conclude(
         &mut self,
@@ -69,7 +74,10 @@ impl State {
     ) -> Entry {
         let (spent, named) =
             if failure.is_none() { write_set.spent(parts.operations) } else { Default::default() };
-        let record = parts.record(block, position, spent);
+        let mut record = parts.record(block, position, spent);
+        if self.blinds_spent_states(block) {
+            record.spent.iter_mut().for_each(SpentState::blind);
+        }
         let hash = record.hash();
         self.executed_height = block.height;
         if failure.is_some() && write_set.survives_failure {

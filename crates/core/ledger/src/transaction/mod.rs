@@ -138,6 +138,11 @@ impl<'a> Transaction<'a> {
         self.context.block
     }
 
+    /// Returns whether the rules of a protocol version, or of a later one, apply.
+    pub(crate) fn follows(&self, protocol: u8) -> bool {
+        self.committed().protocol(self.block()) >= protocol
+    }
+
     pub(crate) fn time_ms(&self) -> u64 {
         self.context.block.time_ms
     }
@@ -262,7 +267,16 @@ impl<'a> Transaction<'a> {
 impl State {
     /// Runs a query with the look-ups of the rules, on an empty write set.
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Transaction<'_>) -> T) -> T {
-        let context = Context::system(self.latest_block(), TransactionId::default());
+        self.read_in(self.latest_block(), query)
+    }
+
+    /// Like [`State::read`], under the rules of `block`.
+    pub(crate) fn read_in<T>(
+        &self,
+        block: BlockContext,
+        query: impl FnOnce(&Transaction<'_>) -> T,
+    ) -> T {
+        let context = Context::system(block, TransactionId::default());
         query(&Transaction::begin(self, &mut WriteSet::default(), context))
     }
 }

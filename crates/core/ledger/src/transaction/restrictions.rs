@@ -1,6 +1,7 @@
 //! What can restrict a wallet: terms, freezes, suspension, revocation, closure, and being bound to
 //! a zone.
 
+use crate::state::State;
 use crate::state::table::Row as _;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
@@ -8,10 +9,12 @@ use kanjo_types::bridge::BridgeRecord;
 use kanjo_types::money::{Direction, FreezeTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
-use kanjo_types::record::auxiliary::{ClosureRecord, FreezeRecord, Links, RevocationRecord};
+use kanjo_types::record::auxiliary::{
+    ClosureRecord, Freeze, FreezeRecord, Links, RevocationRecord,
+};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::zone::binding::{MirrorTokenRecord, is_zone_wallet_number};
-use kanjo_types::{Amount, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, TokenId, UserId, WalletId, protocol};
 
 /// The terms that the approver set for a wallet. The default applies if it set none.
 #[derive(Clone, Copy, Default)]
@@ -51,7 +54,31 @@ impl Transaction<'_> {
 
     /// Returns the payments that the freezes of `target` block now.
     pub(crate) fn blocked(&self, token: TokenId, target: FreezeTarget) -> Option<Direction> {
-        self.get::<FreezeRecord>(RowKey::freeze(token, target))?.blocked_at(self.time_ms())
+        let own = self.get::<FreezeRecord>(RowKey::freeze(token, target));
+        let own = own.and_then(|it| it.blocked_at(self.time_ms()));
+        let FreezeTarget::Wallet(wallet) = target else { return own };
+        let inherited = self.inherited_freezes(token, wallet);
+        inherited.map(|freeze| freeze.direction).chain(own).reduce(Direction::union)
+    }
+
+    /// Returns the freezes of the owner's wallet number 0 that were imposed before `wallet` was
+    /// opened. They cover it too, or its owner could leave a freeze behind with a new wallet.
+    fn inherited_freezes(&self, token: TokenId, wallet: WalletId) -> impl Iterator<Item = Freeze> {
+        let applies = self.follows(protocol::SECOND) && self.may_have_rows(Table::Freezes);
+        let main = applies.then(|| self.main_wallet_beside(wallet)).flatten();
+        let key = main.map(|main| RowKey::freeze(token, FreezeTarget::Wallet(main)));
+        let record = key.and_then(|key| self.get::<FreezeRecord>(key));
+        record.into_iter().flat_map(|it| it.at(self.time_ms())).filter(move |freeze| {
+            let imposed = self.committed().row(Table::Actions, RowKey::item(freeze.action.0));
+            let opened = self.committed().wallet(wallet).map(|row| row.location());
+            imposed.is_some_and(|imposed| opened.is_none_or(|it| it > imposed.location()))
+        })
+    }
+
+    /// Returns the id of the owner's wallet number 0, unless that is `wallet`. It may not exist.
+    pub(crate) fn main_wallet_beside(&self, wallet: WalletId) -> Option<WalletId> {
+        let main = WalletId::derive(self.chain(), self.owner_of(wallet)?, 0);
+        (main != wallet).then_some(main)
     }
 
     /// Returns a user's latest suspension or resumption, including pending writes.
@@ -168,5 +195,13 @@ impl Transaction<'_> {
             Some(write) => is_zone_wallet_number(write.number),
             None => self.committed().wallet(wallet).is_some_and(|row| row.is_zone_wallet),
         }
+    }
+}
+
+impl State {
+    /// Returns the freezes that cover a wallet because it was opened while they were in force.
+    #[must_use]
+    pub fn inherited_freezes(&self, token: TokenId, wallet: WalletId) -> Vec<Freeze> {
+        self.read_in(self.next_block(), |tx| tx.inherited_freezes(token, wallet).collect())
     }
 }

@@ -20,7 +20,7 @@ pub use visibility::{Audience, KeyVisibility};
 use crate::access::Access;
 use crate::amount::Amount;
 use crate::block::Header;
-use crate::hash::{self, Hash, TAG_RECORD};
+use crate::hash::{self, Hash, TAG_RECORD, TAG_SPENT};
 use crate::id::{TokenId, TransactionId, UserId, WalletId};
 use crate::membership::Membership;
 use crate::policy::TokenRules;
@@ -163,7 +163,7 @@ pub struct WalletStateRecord {
     Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
 )]
 pub struct SpentState {
-    /// Hash of the spent state.
+    /// Hash of the spent state. From protocol version 2, the `kanjo/spent/1` digest of that hash.
     pub state: Hash,
     /// Hash of the record of the transaction that created the state.
     pub transaction: Hash,
@@ -191,6 +191,14 @@ pub struct TransactionRecord {
     /// the other changed states in row order ([`crate::stored::spent_states`]). Empty for a failed
     /// transaction.
     pub spent: Vec<SpentState>,
+}
+
+impl SpentState {
+    /// Hides the state's hash. That is a field of the state's next version, so a payee who knew it
+    /// could find the payer's balance by trying all amounts against the next payment's link.
+    pub fn blind(&mut self) {
+        self.state = hash::digest(TAG_SPENT, &[&self.state.0]);
+    }
 }
 
 impl StateExtra {

@@ -820,6 +820,7 @@ impl ActionRecord {
             | AdminAction::SetPolicy { .. }
             | AdminAction::SetRole { .. }
             | AdminAction::Recover { .. }
+            | AdminAction::SetGuardians { .. }
             | AdminAction::ClosePeriod { .. }
             | AdminAction::Book { .. }
             | AdminAction::Audit { .. } => None,

@@ -94,7 +94,9 @@ impl ActionRecord {
     /// has the reason, so its target sees only the effect. A user must see a recovery to veto it.
     pub(super) fn concerns(&self, who: &impl Audience) -> bool {
         let is_affected = match self.action {
-            AdminAction::Recover { user, .. } => who.is(user),
+            AdminAction::Recover { user, .. } | AdminAction::SetGuardians { user, .. } => {
+                who.is(user)
+            }
             _ if self.status != ActionStatus::Done => false,
             AdminAction::Issue { to: wallet, .. } | AdminAction::Redeem { from: wallet, .. } => {
                 who.owns(wallet)

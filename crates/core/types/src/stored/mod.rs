@@ -10,7 +10,7 @@
 //!           rows:Compact  row*rows                 (rows of the genesis; none above height 0)
 //! entry  := length:Compact  transaction without its chain id, or 0 and a compact transfer
 //!           (`stored/compact_transfer.rs`)
-//!           result:u8  failed:Compact (0, or operation + 1)  author_record:32
+//!           result:u8  detail:Compact  author_record:32
 //!           spent:Compact  transaction_hash:32*spent  rows:Compact  row*rows
 //!           postings:Compact  Posting*postings     (only those that the operations do not imply)
 //! row    := 0:u8 state                                      wallet state with an implied key
@@ -20,6 +20,9 @@
 //! state  := version:Compact balance:Compact wallet_record:32 [previous:32 at]
 //! at     := height:Compact position:Compact                 location of the previous version
 //! ```
+//! After a failure, `detail` is the failed operation + 1. After a success, it is 1 if the entry has
+//! [blinded](SpentState::blind) spent states, and otherwise 0.
+//!
 //! A wallet state has `previous` and `at` only if its version is above 1. It is of kind 0 if it is
 //! the next of [`touched_states`] and has no `extra`, and of kind 2 otherwise. In both cases it
 //! consumes the next touched state if that is its key.
@@ -308,12 +311,18 @@ fn distinct(keys: impl Iterator<Item = (WalletId, TokenId)>) -> StateKeys {
 const CHAIN_START: usize = 1;
 const CHAIN_END: usize = 33;
 
+/// Returns whether an entry has spent states, and does not name them by their plain hashes.
+fn has_blinded_spent(entry: &Entry) -> bool {
+    let mut previous = entry.rows.iter().filter_map(Row::state).map(|state| state.previous);
+    entry.record.spent.first().is_some_and(|spent| !previous.any(|it| it == spent.state))
+}
+
 /// Appends one entry to a block under construction.
 pub fn append_entry(entry: &Entry, out: &mut Vec<u8>) {
     append_raw(&entry.raw, out);
     out.push(entry.result as u8);
     let failed = entry.failed_operation.map_or(0, |operation| u128::from(operation) + 1);
-    codec::append(&Compact(failed), out);
+    codec::append(&Compact(if has_blinded_spent(entry) { 1 } else { failed }), out);
     out.extend_from_slice(&entry.record.author_record.0);
     append_count(entry.record.spent.len(), out);
     entry.record.spent.iter().for_each(|spent| out.extend_from_slice(&spent.transaction.0));
@@ -543,10 +552,12 @@ fn read_entry(
     let transaction = SignedTransaction::decode(&raw)
         .map_err(|error| invalid(format!("transaction {position}: {error}")))?;
     let result = take_value::<ResultCode>(input)?;
-    let failed_operation = match Compact::read_u64(input)? {
-        0 => None,
+    let (is_blinded, failed_operation) = match Compact::read_u64(input)? {
+        0 => (false, None),
+        1 if result.is_ok() => (true, None),
         above => {
-            Some(u32::try_from(above - 1).map_err(|_| invalid("failed operation above 2^32"))?)
+            let failed = u32::try_from(above - 1).ok().filter(|_| !result.is_ok());
+            (false, Some(failed.ok_or_else(|| invalid("an impossible failed operation"))?))
         }
     };
     let author_record = take_value::<Hash>(input)?;
@@ -560,6 +571,11 @@ fn read_entry(
     for _ in 0..row_count {
         rows.push(read_row(input, Some(&mut implied), left)?);
     }
+    let mut spent = restore_spent(operations, &rows, &spent_transactions)?;
+    if is_blinded {
+        spent.first().ok_or_else(|| invalid("blinded spent states, but none is listed"))?;
+        spent.iter_mut().for_each(SpentState::blind);
+    }
     let record = TransactionRecord {
         id: TransactionId(Hash::ZERO),
         witness: Hash::ZERO,
@@ -567,7 +583,7 @@ fn read_entry(
         position,
         time_ms: header.time_ms,
         author_record,
-        spent: restore_spent(operations, &rows, &spent_transactions)?,
+        spent,
     };
     let operations = if result.is_ok() { operations.as_slice() } else { &[] };
     let stored_postings = read_postings(input, operations.len())?;

@@ -209,9 +209,11 @@ pub enum Operation {
         /// The attribute name.
         name: String,
     },
-    /// Appoints the guardians who can replace the author's keys.
+    /// Appoints the guardians who can replace the author's keys. If it has guardians already, the
+    /// change waits for their delay, and each of them can veto it, unless enough of them sign.
     SetGuardians {
-        /// The holders and threshold of the role [`crate::money::Role::Guardian`].
+        /// The holders and threshold of the role [`crate::money::Role::Guardian`]. Without holders,
+        /// it removes the guardians.
         grant: Grant,
         /// Length of the user's veto period, in milliseconds.
         delay_ms: u64,
@@ -533,7 +535,7 @@ pub enum Operation {
         operation: Box<BridgeOperation>,
     },
     /// Ends all standing authority that a user has given so far: its schedules, allowances,
-    /// guardians, table grants, and its consent to open bundles, proposals and holds. Sent together
+    /// table grants, and its consent to open bundles, proposals and holds. Sent together
     /// with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs.
     RevokeAuthority {
         /// The user.
@@ -673,7 +675,7 @@ pub enum Operation {
     },
     /// Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that
     /// of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction
-    /// opens the wallet.
+    /// opens the wallet, and by an issuer or approver of each bank that it joins or has on record.
     SetBank {
         /// The wallet.
         wallet: WalletId,

@@ -20,6 +20,7 @@ use crate::money::{
 };
 use crate::outcome::Refusal;
 use crate::policy::DURATION_MAX_MS;
+use crate::protocol;
 use crate::record::Table;
 use crate::relation::StagingStep;
 use crate::row::RowSelection;
@@ -30,14 +31,27 @@ use crate::transaction::{
 use std::collections::BTreeSet;
 
 impl TransactionBody {
+    /// Returns the first protocol version that has everything in `operations`.
+    #[must_use]
+    pub fn version_for(operations: &[Operation]) -> u8 {
+        let removes_guardians = |operation: &Operation| match operation {
+            Operation::SetGuardians { grant, .. } => grant.holders.is_empty(),
+            _ => false,
+        };
+        if operations.iter().any(removes_guardians) { protocol::SECOND } else { protocol::FIRST }
+    }
+
     /// Performs all stateless validation: version, counts, amounts, strings and keys.
     ///
     /// # Errors
     /// Returns the first violation and its field. Within an operation, violations are reported in
     /// the order of [`Refusal`].
     pub fn validate(&self) -> Result<(), RefusalError> {
-        if crate::protocol::check(self.version).is_err() {
+        if protocol::check(self.version).is_err() {
             return Err(RefusalError::new(Refusal::UnsupportedVersion, "version"));
+        }
+        if self.version < Self::version_for(&self.operations) {
+            return Err(RefusalError::new(Refusal::UnsupportedVersion, "version: must be 2"));
         }
         if self.operations.is_empty() {
             return Err(RefusalError::new(Refusal::NoOperations, "operations"));
@@ -298,7 +312,9 @@ pub(super) fn check_guardians(grant: &Grant, delay_ms: u64) -> ValidationResult 
     if grant.role != Role::Guardian {
         return Err(ValidationError::new(Refusal::InvalidRole, "grant.role"));
     }
-    grant.check().map_err(|error| ValidationError::from(error).within("grant"))?;
+    if !grant.holders.is_empty() || grant.threshold > 1 {
+        grant.check().map_err(|error| ValidationError::from(error).within("grant"))?;
+    }
     if delay_ms > DURATION_MAX_MS {
         return Err(ValidationError::new(Refusal::InvalidRole, "delay_ms"));
     }

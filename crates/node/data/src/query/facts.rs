@@ -603,13 +603,16 @@ impl<'a> FactList<'a> {
                 self.add_user(Type::UserGuardiansChanged, row, user)
             }
             Record::Action(it) => {
-                let AdminAction::Recover { user, .. } = it.action else {
-                    return self.add_freeze(row, it);
-                };
-                let kind = match it.status {
-                    ActionStatus::Rejected => Type::UserRecoveryRejected,
-                    _ if row.version() == 1 => Type::UserRecoveryRequested,
-                    _ => return None,
+                let Scope::User(user) = it.action.scope() else { return self.add_freeze(row, it) };
+                let is_recovery = matches!(it.action, AdminAction::Recover { .. });
+                let kind = match (it.status, is_recovery) {
+                    (ActionStatus::Rejected, true) => Type::UserRecoveryRejected,
+                    (ActionStatus::Rejected | ActionStatus::Expired, false) => {
+                        Type::UserGuardiansChangeRejected
+                    }
+                    _ if row.version() > 1 => return None,
+                    (_, true) => Type::UserRecoveryRequested,
+                    (_, false) => Type::UserGuardiansChangeRequested,
                 };
                 self.add_user(kind, row, user)
             }

@@ -201,6 +201,8 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
         | UserResumed
         | UserAuthorityRevoked
         | UserGuardiansChanged
+        | UserGuardiansChangeRequested
+        | UserGuardiansChangeRejected
         | UserRecoveryRequested
         | UserRecoveryRejected
         | UserAttributeSet

@@ -110,6 +110,7 @@ pub(crate) fn check_bridge_backing(tx: &Transaction<'_>, action: &AdminAction) -
         | AdminAction::Reinstate { .. }
         | AdminAction::CancelClaim { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::SetGuardians { .. }
         | AdminAction::ClosePeriod { .. }
         | AdminAction::Book { .. }
         | AdminAction::Audit { .. } => false,

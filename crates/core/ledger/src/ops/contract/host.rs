@@ -77,6 +77,10 @@ impl LedgerHost<'_, '_> {
 }
 
 impl Host for LedgerHost<'_, '_> {
+    fn protocol(&self) -> u8 {
+        self.tx.committed().protocol(self.tx.block())
+    }
+
     fn read(&self, table: Table, key: RowKey) -> Option<&Record> {
         self.tx.auxiliary_record(table, key)
     }

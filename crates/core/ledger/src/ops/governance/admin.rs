@@ -69,6 +69,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
         }
         AdminAction::CancelClaim { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::SetGuardians { .. }
         | AdminAction::Audit { .. }
         | AdminAction::ClosePeriod { .. } => Ok(()),
     }
@@ -86,6 +87,7 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
         AdminAction::Issue { .. }
         | AdminAction::Redeem { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::SetGuardians { .. }
         | AdminAction::CancelClaim { .. }
         | AdminAction::Audit { .. } => true,
         AdminAction::SetRole { grant, .. } => grant.role != Role::Guardian,
@@ -199,6 +201,10 @@ pub(crate) fn execute_action(
             Ok(())
         }
         AdminAction::Recover { user, access } => replace_keys(tx, *user, access),
+        AdminAction::SetGuardians { user, grant, delay_ms } => {
+            stage_grant(tx, Scope::User(*user), grant, *delay_ms);
+            Ok(())
+        }
         AdminAction::ClosePeriod { token, through, trial_balance, lines, .. } => {
             close_period(tx, record.id, *token, *through, *trial_balance, lines)
         }
@@ -208,7 +214,8 @@ pub(crate) fn execute_action(
 }
 
 /// Returns a digest of the terms, policy or role that an action would replace as a whole, including
-/// this transaction's pending writes. It is zero for any other action.
+/// this transaction's pending writes. For guardians, it also covers the keys and the authority that
+/// ordered the change. It is zero for any other action.
 pub(crate) fn replaced_by(tx: &Transaction<'_>, action: &AdminAction) -> Hash {
     match action {
         AdminAction::SetTerms { token, wallet, .. } => {
@@ -222,6 +229,11 @@ pub(crate) fn replaced_by(tx: &Transaction<'_>, action: &AdminAction) -> Hash {
         AdminAction::SetRole { grant, .. } => {
             let role = tx.get::<AuthorityRecord>(RowKey::authority(action.scope(), grant.role));
             digest_of(TAG_REPLACED, &role.map(|it| (&it.holders, it.threshold)))
+        }
+        AdminAction::SetGuardians { user, .. } => {
+            let role = tx.get::<AuthorityRecord>(RowKey::authority(action.scope(), Role::Guardian));
+            let version = role.map(|it| it.links.version);
+            digest_of(TAG_REPLACED, &(version, tx.keys_of(*user), tx.revocations(*user)))
         }
         AdminAction::Issue { .. }
         | AdminAction::Redeem { .. }
@@ -310,6 +322,7 @@ fn permits(policy: &Policy, action: &AdminAction) -> bool {
         | AdminAction::ClosePeriod { .. }
         | AdminAction::Book { .. }
         | AdminAction::Recover { .. }
+        | AdminAction::SetGuardians { .. }
         | AdminAction::Audit { .. } => true,
     }
 }

@@ -10,6 +10,7 @@
 //! key recovery: enough guardians ──▶ Waiting ──delay, finish──▶ Done
 //!                                      └── the user, a guardian or the maker ──▶ Rejected
 //! ```
+//! A [change of guardians](crate::ops::governance::guardians) waits and is vetoed in the same way.
 //! The effects of approved actions are implemented in [`crate::ops::governance::admin`] and
 //! [`crate::ops::money::reversal`].
 //!
@@ -22,8 +23,8 @@
 use crate::ops::governance::admin::{
     check_permitted, check_references, execute_action, replaced_by,
 };
+use crate::ops::governance::guardians::{approvers_digest, finish_change};
 use crate::ops::governance::suspension::check_could_veto;
-use crate::ops::zone::mirror::check_not_mirror_user;
 use crate::state::table::Row as _;
 use crate::transaction::roles::{RoleAssignment, role_assignment};
 use crate::transaction::{OperationResult, Transaction};
@@ -32,7 +33,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{DURATION_MAX_MS, Policy};
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, AuthorityRecord, Links};
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{ActionId, Amount, Hash, Operation, UserId};
+use kanjo_types::{ActionId, Amount, Hash, Operation, UserId, protocol};
 
 /// Users, and how many of them must approve.
 struct ApprovalRule {
@@ -116,20 +117,6 @@ fn further_roles(tx: &Transaction<'_>, action: &AdminAction) -> &'static [Role] 
     };
     let plain = Policy::default();
     action.required_further_roles(tx.policy(token, tx.time_ms()).unwrap_or(&plain), credit)
-}
-
-pub(crate) fn set_guardians(
-    tx: &mut Transaction<'_>,
-    grant: &Grant,
-    delay_ms: u64,
-) -> OperationResult {
-    tx.check_holders(grant)?;
-    check_not_mirror_user(tx, tx.author())?;
-    if grant.holders.contains(&tx.author()) {
-        return Err(ResultCode::NotPermitted);
-    }
-    stage_grant(tx, Scope::User(tx.author()), grant, delay_ms);
-    Ok(())
 }
 
 /// Assigns a role to new holders.
@@ -224,6 +211,9 @@ fn record_approvals(
     record.status = match record.action {
         _ if !is_enough => ActionStatus::Proposed,
         AdminAction::Recover { .. } => {
+            if tx.follows(protocol::SECOND) {
+                record.replaces = approvers_digest(&record);
+            }
             ActionStatus::Waiting(tx.time_ms().saturating_add(holders.delay_ms))
         }
         _ => ActionStatus::Done,
@@ -282,6 +272,9 @@ fn finish(tx: &mut Transaction<'_>, action: ActionId) -> OperationResult {
         ActionStatus::Expired => return Err(ResultCode::ActionExpired),
         ActionStatus::Done | ActionStatus::Rejected => return Err(ResultCode::ActionClosed),
     }
+    if let AdminAction::SetGuardians { .. } = record.action {
+        return finish_change(tx, record);
+    }
     // If the user has replaced its guardians meanwhile, the former ones cannot set its keys.
     let holders = RoleHolders::of(tx, &record.action);
     let holders = holders.filter(|holders| holders.meets_threshold(&record.approved_by));
@@ -318,7 +311,7 @@ fn known_action(tx: &Transaction<'_>, action: ActionId) -> Result<ActionRecord, 
 
 /// Stages a new version of an action, linked to the related records as they were before this
 /// transaction.
-fn stage_action(tx: &mut Transaction<'_>, mut record: ActionRecord) {
+pub(super) fn stage_action(tx: &mut Transaction<'_>, mut record: ActionRecord) {
     let (scope, role) = (record.action.scope(), record.action.role());
     record.authority =
         tx.committed().auxiliary_hash(Table::Authorities, RowKey::authority(scope, role));

@@ -6,6 +6,7 @@ pub(crate) mod admin;
 pub(crate) mod approval;
 pub(crate) mod attribute;
 mod freeze;
+pub(crate) mod guardians;
 pub(crate) mod label;
 pub mod membership;
 pub(crate) mod revocation;

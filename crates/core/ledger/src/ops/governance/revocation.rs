@@ -12,20 +12,19 @@
 //! | agreement to a bundle, approval of a proposal | no longer counts |
 //! | allowance | zero, because a facade keeps allowances under the number of revocations |
 //! | terms for another bank | void, until they are set again |
-//! | guardians | removed |
+//! | guardians | stay, with [exceptions](crate::ops::governance::guardians) |
 //! | grants on the user's tables | removed, up to [`TABLES_WEIGHT_MAX`] |
 //! | the first four in a business zone | the next sync revokes for the mirror user too |
 
-use crate::ops::governance::approval::stage_grant;
+use crate::ops::governance::guardians::revoke_guardians;
 use crate::ops::money::schedule::cancel_schedules_of;
 use crate::ops::zone::binding::touch_bindings_of;
 use crate::transaction::cost::{Cost, WEIGHT_MAX};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
 use kanjo_types::UserId;
-use kanjo_types::money::{Grant, Role, Scope};
 use kanjo_types::outcome::ResultCode;
-use kanjo_types::record::auxiliary::{AuthorityRecord, Links, RevocationRecord};
+use kanjo_types::record::auxiliary::{Links, RevocationRecord};
 use kanjo_types::record::{Record, RowKey};
 use kanjo_types::relation::RelationRecord;
 use kanjo_types::transaction::LEDGER;
@@ -42,10 +41,7 @@ pub(crate) fn revoke_authority(tx: &mut Transaction<'_>, user: UserId) -> Operat
     stage_revocation(tx, user);
     cancel_schedules_of(tx, user)?;
     touch_bindings_of(tx, user)?;
-    let (scope, role) = (Scope::User(user), Role::Guardian);
-    if tx.get::<AuthorityRecord>(RowKey::authority(scope, role)).is_some() {
-        stage_grant(tx, scope, &Grant { role, holders: Vec::new(), threshold: 1 }, 0);
-    }
+    revoke_guardians(tx, user);
     remove_table_grants(tx, user)
 }
 

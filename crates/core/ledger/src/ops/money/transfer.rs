@@ -28,8 +28,8 @@ impl Payment {
     ) -> Result<Self, ResultCode> {
         tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
         let from_owner = tx.wallet_owner(from, token).ok_or(ResultCode::UnknownSourceWallet)?;
-        // A payee who has left this bank must not get a version that changes nothing.
-        if !tx.names_other_bank(to, token) {
+        // A payee at another bank must not get a version that changes nothing.
+        if !tx.has_other_bank(to, token) {
             tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
         }
         Ok(Self { token, from, from_owner, to, amount })

@@ -10,6 +10,7 @@
 //! - Every change has its posting, and a fee's posting directly follows that of its payment.
 
 pub(super) mod balance;
+mod banks;
 mod checks;
 mod contracts;
 pub(crate) mod credit;
@@ -170,14 +171,20 @@ impl Transaction<'_> {
     ///
     /// The token and the wallets must exist. After an error, the caller must fail or roll back.
     pub(crate) fn move_money(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
-        match self.route(&movement)? {
+        let evasion = self.evades_freeze(&movement)?.then(|| movement.clone());
+        let fee = match self.route(&movement)? {
             Some(payee_token) => self.move_between_banks(movement, payee_token),
             None => self.move_in_token(Movement { payee_token: None, ..movement }),
+        }?;
+        if let Some(movement) = evasion {
+            self.report_last(&movement, Some(ResultCode::WalletUnavailable))?;
         }
+        Ok(fee)
     }
 
     #[inline]
     fn move_in_token(&mut self, movement: Movement) -> Result<FeeCharge, ResultCode> {
+        self.record_inherited_bank(&movement);
         if let Some(restriction) = self.restriction.filter(|it| it.is_in_call()) {
             return self.move_restricted(restriction, movement);
         }

@@ -37,6 +37,7 @@ use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION, GenesisToken, GenesisUser, GenesisWallet, Rules, Voter,
 };
+use kanjo_types::hash;
 use kanjo_types::hash::{TAG_SIGNERS, digest};
 use kanjo_types::id::PaymentId;
 use kanjo_types::journal::{PostingIndex, StateJournal};
@@ -471,6 +472,12 @@ impl Chain {
             .filter_map(|key| self.latest.get(&(Table::WalletStates, *key)))
             .map(|latest| (latest.hash, latest.transaction))
             .collect();
+        let is_blinded = self.ledger.membership_at(at.height).protocol >= 2;
+        let blind = |(state, transaction): (Hash, Hash)| match is_blinded {
+            true => (hash::digest(hash::TAG_SPENT, &[&state.0]), transaction),
+            false => (state, transaction),
+        };
+        let spent: Vec<_> = spent.into_iter().map(blind).collect();
         let claimed: Vec<(Hash, Hash)> =
             entry.record.spent.iter().map(|spent| (spent.state, spent.transaction)).collect();
         assert_eq!(claimed, spent, "links to the spent states and their transactions");

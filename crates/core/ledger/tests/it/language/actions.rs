@@ -78,6 +78,9 @@ impl ScenarioState {
             }
             ["rejects", action] => Operation::RejectAction { action: self.action_id(action) },
             ["finishes", action] => Operation::FinishAction { action: self.action_id(action) },
+            ["removes", "guardians"] => {
+                Operation::SetGuardians { grant: Grant::no_guardians(), delay_ms: 0 }
+            }
             ["names", "guardians", ..] => {
                 let (delay, _) = words.measure("after").expect("after which delay");
                 let threshold = words.clause("threshold");

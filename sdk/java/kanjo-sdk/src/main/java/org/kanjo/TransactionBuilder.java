@@ -368,7 +368,8 @@ public final class TransactionBuilder extends PlainOperations {
     List<Operation> all = parties.isEmpty()
         ? operations
         : Stream.concat(Stream.of(new Operation.Parties(List.copyOf(parties.keySet()))), operations.stream().map(this::shifted)).toList();
-    return new TransactionBody(1, kanjo.chain(), author.user(), kanjo.validUntilMs(), RANDOM.nextLong(), all, idempotencyKey);
+    boolean removesGuardians = all.stream().anyMatch(it -> it instanceof Operation.SetGuardians set && set.grant().holders().isEmpty());
+    return new TransactionBody(removesGuardians ? 2 : 1, kanjo.chain(), author.user(), kanjo.validUntilMs(), RANDOM.nextLong(), all, idempotencyKey);
   }
 
   /** Adjusts a label to the list of parties, which moves every operation by one. */
