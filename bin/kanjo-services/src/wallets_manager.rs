@@ -81,9 +81,10 @@ impl DataArg {
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  \
     kanjo wallets-manager serve --data ./manager --passphrase-file secret.txt \\\n    \
-    --node https://10.0.0.1:8480,https://10.0.0.2:8480 --api-key-file node.key\n\n\
-    The credential for the nodes needs the scopes submit and read-all. The passphrase unlocks the\n\
-    key file, or is the PIN of the token. Create the keys of clients with 'kanjo api-key create'.")]
+    --node https://10.0.0.1:8480,https://10.0.0.2:8480\n\n\
+    The credential for the nodes, by default node.key in --data, needs the scopes submit and\n\
+    read-all. The passphrase unlocks the key file, or is the PIN of the token. Create the keys of\n\
+    clients with 'kanjo api-key create'.")]
 pub struct ServeArgs {
     #[command(flatten)]
     data: DataArg,
@@ -206,8 +207,11 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     }
     let limits = args.limits.limits()?;
     let passphrase = passphrase(ctx, &directory.settings()?.keys())?;
+    let client = match &args.ledger {
+        Some(ledger) => ctx.admin_client(Some(ledger))?,
+        None => ctx.client_with_default_key(&directory.path().join(init::NODE_KEY_FILE))?,
+    };
     let keyring = Keyring::open(directory, passphrase).map_err(keyring_error)?;
-    let client = ctx.admin_client(args.ledger.as_deref())?;
     let nodes = args.ledger.as_ref().map_or(ctx.node_url(), |_| client.url()).to_owned();
     let policy = kanjo_cli_kit::proven::policy()?;
     let access = args.access.config();

@@ -100,8 +100,10 @@ export class Prover {
       const { earlier, later } = link.proof;
       file.history_links = [{ earlier: earlier.header, later: later.at.header, path: later.path }];
     }
-    // A proof of the past has the header of its own block, however old that is.
-    const maxAgeMs = proof.kind === "version" || proof.kind === "transaction" ? undefined : this.trust.maxAgeMs;
+    // A proof of the past has the header of its own block, however old that is. A token's symbol and
+    // decimals never change.
+    const isTimeless = proof.kind === "version" || proof.kind === "transaction" || path.startsWith("tokens/");
+    const maxAgeMs = isTimeless ? undefined : this.trust.maxAgeMs;
     return verifyProof(file, this.genesis, { ...this.trust, maxAgeMs, subject }) as unknown as Verified<Kind>;
   }
 

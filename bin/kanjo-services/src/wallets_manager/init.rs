@@ -31,6 +31,9 @@ use kanjo_wallets::setup::{self, FIRST_CLIENT, FIRST_SCOPES, RANDOM_PASSPHRASE_C
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
+/// The file with the manager's credential for the nodes, in its directory.
+pub(super) const NODE_KEY_FILE: &str = "node.key";
+
 /// Options of `kanjo wallets-manager init`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
@@ -244,7 +247,7 @@ fn enroll(directory: &Directory, ledger: &Path, args: &InitArgs, is_attached: bo
     if !args.hosts.is_empty() && !own.certificate().exists() {
         Authority::open(&root)?.issue(&own, &args.hosts, CERTIFICATE_DAYS)?;
     }
-    let key_file = directory.path().join("node.key");
+    let key_file = directory.path().join(NODE_KEY_FILE);
     if is_attached || key_file.exists() {
         return Ok(());
     }

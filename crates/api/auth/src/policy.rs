@@ -4,6 +4,7 @@
 //! | data | [`Reach::Own`] | [`Reach::Ledger`] | [`Reach::Everything`] |
 //! |---|---|---|---|
 //! | tokens, their roles and freezes, memberships, zones, bridges | all | all | all |
+//! | the totals of a bank's deposit token, and so its row | for an officer | all | all |
 //! | other built-in tables, transactions | those that concern its users | all | all |
 //! | the rows and operations of one token | all, for an officer | all | all |
 //! | a user table's rows, and operations that hold them | with SELECT | with SELECT | all |
@@ -43,6 +44,11 @@ pub trait Rows {
     /// Returns the client of the zone with this name. Only viewers with zones need it.
     fn zone(&self, _name: &str) -> Option<ClientId> {
         None
+    }
+
+    /// Returns whether the totals of a token are kept from the public.
+    fn hides_totals(&self, _token: TokenId) -> bool {
+        false
     }
 
     /// Returns the user that a token names as its issuer.
@@ -173,6 +179,9 @@ impl Viewer<'_> {
                 relation == relation_of_key(to) && self.may_select(rows, relation)
             }
             _ if self.reads_ledger() => true,
+            KeyVisibility::Public if table == Table::Tokens => {
+                self.may_read_token_rows(rows, from, to)
+            }
             KeyVisibility::Public => true,
             KeyVisibility::Content => {
                 by_content()
@@ -208,6 +217,8 @@ impl Viewer<'_> {
     pub fn may_read(self, rows: &dyn Rows, record: &Record) -> bool {
         if let Record::Row(row) = record {
             return self.may_select(rows, row.relation);
+        } else if let Record::Token(token) = record {
+            return self.may_read_totals(rows, token.id);
         }
         let audience = ViewerAudience { viewer: self, rows };
         self.reads_ledger()

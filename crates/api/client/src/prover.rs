@@ -90,8 +90,10 @@ impl Prover {
             None => self.client.token_by_symbol(name)?.ok_or_else(unknown)?.id,
         };
         let proof = self.client.proof_of_token(id)?;
-        let Some(Record::Token(record)) = self.check(&proof, Table::Tokens, RowKey::token(id))?
-        else {
+        // A symbol and decimals never change, so their proof may be of any age.
+        let policy = TrustPolicy { max_age: None, ..self.policy.clone() };
+        let proven = self.check(&proof, policy, Table::Tokens, RowKey::token(id))?;
+        let Some(Record::Token(record)) = proven else {
             return Err(unknown());
         };
         let token = ProvenToken { id, symbol: record.symbol, decimals: record.decimals };
@@ -111,7 +113,12 @@ impl Prover {
     /// # Errors
     /// Any [`ProveError`].
     pub fn record(&self, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
-        self.check(&self.client.proof_of_last_version(table, key)?.0, table, key)
+        self.check(
+            &self.client.proof_of_last_version(table, key)?.0,
+            self.policy.clone(),
+            table,
+            key,
+        )
     }
 
     /// Verifies the text of a proof file, which must be about `subject`.
@@ -124,9 +131,14 @@ impl Prover {
         Ok(file.check_with_policy(&self.genesis, &policy)?)
     }
 
-    fn check(&self, json: &str, table: Table, key: RowKey) -> Result<Option<Record>, ProveError> {
+    fn check(
+        &self,
+        json: &str,
+        mut policy: TrustPolicy,
+        table: Table,
+        key: RowKey,
+    ) -> Result<Option<Record>, ProveError> {
         let file = ProofFile::from_json(json).map_err(|it| ProveError::Mismatch(it.to_string()))?;
-        let mut policy = self.policy.clone();
         // `row_of` accepts only a version that stays current however old it is.
         policy.max_age.take_if(|_| matches!(file.proof, Proof::Version(_)));
         Self::row_of(file.check_with_policy(&self.genesis, &policy)?.fact, table, key)

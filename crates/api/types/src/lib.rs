@@ -454,6 +454,10 @@ pub struct TokenView {
     #[schema(value_type = schema::Amount)]
     #[serde(rename = "credit_minor", default)]
     pub credit: Amount,
+    /// If true, the four amounts above are zero, because this client may not read them. Those of a
+    /// bank's deposit token need the scope `read-all`, or a role of the token.
+    #[serde(default)]
+    pub totals_hidden: bool,
     /// The policy currently in force.
     #[schema(value_type = schema::Policy)]
     #[serde(default)]

@@ -138,6 +138,16 @@ impl Context {
         self.client_of(self.node_url())
     }
 
+    /// Returns a client for the node, with the API key in `file` if that exists and no credential
+    /// is given.
+    pub fn client_with_default_key(&self, file: &Path) -> CliResult<Client> {
+        let mut auth = self.auth()?;
+        if auth.api_key.is_none() && auth.certificate.is_none() && file.exists() {
+            auth.api_key = Some(kanjo_auth::ApiKey::read(file)?);
+        }
+        Ok(Client::with_auth(self.node_url(), Limits::default(), &auth)?)
+    }
+
     /// Returns the credential and the trust that the options and the environment specify.
     pub fn auth(&self) -> CliResult<ClientAuth> {
         self.credential_files().resolve()

@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! ~/.kanjo/keys/NAME.json            key files
+//! ~/.kanjo/saved-keys.json           the public keys of those that have a copy elsewhere
 //! ~/.kanjo/credentials/              API keys and SQL passwords
 //! ~/.kanjo/ledgers/<chain 16>.json   { version, chain, users: {name: id}, wallets: {name: id} }
 //! ~/.kanjo/ledgers/<chain 64>.tokens.json   { token number: { symbol, decimals } }
@@ -16,10 +17,10 @@ use crate::secrets::Secrets;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
 use kanjo_runtime::files::Readers;
-use kanjo_types::{BridgeId, ChainId, Genesis, TokenId, UserId, WalletId};
+use kanjo_types::{BridgeId, ChainId, Genesis, PublicKey, TokenId, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -65,7 +66,23 @@ impl Home {
         Secrets::new(self.directory.join("credentials"))
     }
 
-    fn book_path(&self, chain: ChainId) -> PathBuf {
+    /// Returns the keys that a backup has, or of which their owner has confirmed a copy.
+    pub fn saved_keys(&self) -> CliResult<BTreeSet<PublicKey>> {
+        let hint = "remove the file; 'kanjo status' then asks for the keys again";
+        load_or_default(&self.directory.join(SAVED_KEYS_FILE), hint)
+    }
+
+    /// Adds to the [saved keys](Self::saved_keys).
+    pub fn mark_saved(&self, keys: &BTreeSet<PublicKey>) -> CliResult {
+        if keys.is_subset(&self.saved_keys()?) {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        save_atomically(&self.directory.join(SAVED_KEYS_FILE), &(keys | &self.saved_keys()?))
+    }
+
+    /// Returns the file of a ledger's address book, whether or not it exists.
+    pub fn book_path(&self, chain: ChainId) -> PathBuf {
         let name: String = chain.to_string().chars().take(16).collect();
         self.directory.join("ledgers").join(format!("{name}.json"))
     }
@@ -164,6 +181,7 @@ impl Home {
     }
 }
 
+const SAVED_KEYS_FILE: &str = "saved-keys.json";
 const CONNECTIONS_FILE: &str = "zones.json";
 
 /// Reads a JSON file that need not exist. `hint` says what to do if it is invalid.

@@ -2,6 +2,7 @@
 
 use crate::audit::{bar, unsupported_protocol, verification_error};
 use crate::measurement::own_measurement;
+use crate::operator_home::{self, HomeFiles};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
 use kanjo_auth::files::{private_dir, read_private, write_private};
@@ -21,6 +22,7 @@ use kanjo_node::backup::{
 use kanjo_types::ChainId;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(60);
@@ -61,6 +63,13 @@ enum BackupCommand {
         /// Directory for backup.key and restore.key.
         #[arg(id = "out", value_name = "DIR")]
         dir: PathBuf,
+    },
+    /// Record that you keep a copy of signing keys, so that 'kanjo status' stops asking for one.
+    #[command(after_help = "Example:\n  kanjo backup confirm operator")]
+    Confirm {
+        /// Names of keys in the home directory.
+        #[arg(id = "keys", value_name = "KEY", required = true)]
+        names: Vec<String>,
     },
     /// Show a backup's ledger, newest block and nodes.
     #[command(after_help = "Example:\n  kanjo backup show --from ./backup --key backup.key")]
@@ -178,7 +187,7 @@ impl ContinuousArgs {
     }
 
     /// Starts the continuous backup, if one is configured, and adds its metrics to `config`.
-    pub fn start(&self, config: &mut Config) -> CliResult<Option<ContinuousBackup>> {
+    pub fn start(&self, ctx: &Context, config: &mut Config) -> CliResult<Option<ContinuousBackup>> {
         let Some((to, key)) = self.backup_to.clone().zip(self.backup_key.as_ref()) else {
             return Ok(None);
         };
@@ -205,7 +214,8 @@ impl ContinuousArgs {
                 file.display()
             ));
         }
-        let backup = ContinuousBackup::start(&config.data, to, key, interval, self.backup_keep)
+        let (keep, home) = (self.backup_keep, Arc::new(HomeFiles(ctx.home.clone())));
+        let backup = ContinuousBackup::start(&config.data, to, key, interval, keep, home)
             .map_err(backup_error)?;
         config.backup = Some(backup.status());
         Ok(Some(backup))
@@ -311,6 +321,7 @@ fn show_blocks(chain: ChainId, first_height: u64, tip: Option<Tip>) {
 pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     match &args.command {
         Some(BackupCommand::Keygen { dir }) => return keygen(ctx, dir),
+        Some(BackupCommand::Confirm { names }) => return confirm_copies(ctx, names),
         Some(BackupCommand::Show { from, key }) => return show(ctx, from, key),
         None => {}
     }
@@ -318,14 +329,19 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     let to = required(args.to.as_ref(), "--to")?;
     let key = read_key(required(args.key.as_ref(), "--key")?)?.backup_key();
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
-    let report = backup::create(data, to, &key, args.keep.is_some(), &mut |done, total| {
-        bar.set_length(total);
-        bar.set_position(done);
-    });
+    let home = Arc::new(HomeFiles(ctx.home.clone()));
+    let report =
+        backup::create(data, to, &key, args.keep.is_some(), Some(home), &mut |done, total| {
+            bar.set_length(total);
+            bar.set_position(done);
+        });
     bar.finish_and_clear();
     let report = report.map_err(backup_error)?;
     if !report.has_vote_key {
         note(&format!("warning: {NO_VOTE_KEY}"));
+    }
+    if let Err(error) = backup::purge_names(data, to, &key) {
+        note(&format!("warning: erased payee names stay in the backup: {error}"));
     }
     let first_height = match args.keep {
         Some(keep) => {
@@ -369,6 +385,14 @@ fn keygen(ctx: &Context, dir: &Path) -> CliResult {
         say!("Generated two keys.");
         say!("  {}  for every node", backup.display());
         say!("  {}  keep it offline: nothing can be restored without it", restore.display());
+    })
+}
+
+fn confirm_copies(ctx: &Context, names: &[String]) -> CliResult {
+    let keys = names.iter().map(|name| Ok(ctx.home.keys().load(name)?.public()));
+    ctx.home.mark_saved(&keys.collect::<CliResult<_>>()?)?;
+    ctx.output(&json!({ "confirmed": names }), || {
+        say!("Recorded that you keep a copy of {}.", names.join(", "));
     })
 }
 
@@ -476,7 +500,25 @@ pub(crate) fn check_binary(report: &RestoreReport) -> CliResult<bool> {
     Ok(false)
 }
 
-fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliResult {
+/// Moves the operator's keys and names into the home directory, and returns the new keys' names.
+/// The ledger is restored by now, so a failure is only a warning.
+fn restore_home(ctx: &Context, chain: ChainId, report: &RestoreReport) -> Vec<String> {
+    let restore = |dir: &Path| {
+        operator_home::restore(&ctx.home, dir, chain).unwrap_or_else(|error| {
+            let dir = dir.join(kanjo_backup::OPERATOR_HOME);
+            note(&format!(
+                "warning: the signing keys stay in {}: {}",
+                dir.display(),
+                error.message
+            ));
+            Vec::new()
+        })
+    };
+    report.nodes.iter().flat_map(|node| restore(&node.dir)).collect()
+}
+
+/// Warns of what the restored nodes lack, and returns them as JSON.
+fn review_nodes(report: &RestoreReport) -> Vec<Value> {
     let mut nodes = Vec::new();
     for node in &report.nodes {
         if !node.has_vote_key {
@@ -508,6 +550,11 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
             "files_older_than_tip": node.has_older_files, "superseded": superseded,
         }));
     }
+    nodes
+}
+
+fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliResult {
+    let (nodes, keys) = (review_nodes(report), restore_home(ctx, chain, report));
     warn_of_missing(&report.missing);
     let is_allowed = check_binary(report)?;
     let tip = tip_json(Some(report.tip));
@@ -515,7 +562,7 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
         &json!({
             "chain": chain, "first_height": report.first_height, "tip": tip, "nodes": nodes,
             "missing_members": report.missing, "measurements": report.measurements,
-            "binary_allowed": is_allowed,
+            "binary_allowed": is_allowed, "signing_keys": keys,
         }),
         || {
             for node in &report.nodes {
@@ -524,6 +571,9 @@ fn show_restored(ctx: &Context, chain: ChainId, report: &RestoreReport) -> CliRe
             show_blocks(chain, report.first_height, Some(report.tip));
             for node in &report.nodes {
                 say!("  files   of {} as of {}", node.name, utc(node.files_time_ms));
+            }
+            if !keys.is_empty() {
+                say!("  keys    {}, now in {}", keys.join(", "), ctx.home.directory().display());
             }
             let Some(first) = report.nodes.first() else { return };
             let program = ctx.program();

@@ -8,6 +8,7 @@
 //! | `measurement` | the hash of a binary |
 //! | `first_key`, `init`, `api_key`, `tls` | a new ledger, its credentials and certificates |
 //! | `attestor`, `broker`, `clock`, `confinement`, `crypto`, `sign_up`, `split`, `web` | options |
+//! | `operator_home` | the keys and names in a backup |
 //! | `archive`, `backup`, `verify`, `books` | copies of a ledger, and their verification |
 //! | `member`, `cluster`, `provision`, `upgrade` | the life cycle of a cluster |
 //! | `gateway`, `node` | the servers |
@@ -34,6 +35,7 @@ pub mod init;
 pub mod measurement;
 pub mod member;
 pub mod node;
+mod operator_home;
 pub mod provision;
 pub mod sign_up;
 pub mod split;

@@ -8,16 +8,17 @@ use Private::PrivateCalls;
 use alloy_primitives::{Address as EvmAddress, B256};
 use alloy_sol_types::{SolInterface as _, sol};
 use kanjo_evm_abi::{from_alloy, to_alloy};
-use kanjo_types::Address;
+use kanjo_types::{Address, TokenId};
 use revm::context::{BlockEnv, CfgEnv, TxEnv};
 use revm::interpreter::CallInputs;
 
 sol! {
-    /// The functions of a facade that return what it stores about an owner.
+    /// The functions of a facade that return its supply, or what it stores about an owner.
     interface Private {
         function allowance(address owner, address spender);
         function prepaid(address owner, address spender);
         function nonces(address owner);
+        function totalSupply();
     }
 }
 
@@ -35,6 +36,9 @@ pub trait Privacy {
     /// Returns whether the client may learn what concerns `owner`. If not, the host withholds the
     /// outcome.
     fn reveal(&self, owner: Address) -> bool;
+
+    /// Works like [`Self::reveal`], for the supply of a token.
+    fn reveal_supply(&self, token: TokenId) -> bool;
 }
 
 /// Returns whether a frame may begin.
@@ -58,6 +62,9 @@ pub(crate) fn permits(
         Ok(PrivateCalls::allowance(it)) => (it.owner, Some(from_alloy(it.spender))),
         Ok(PrivateCalls::prepaid(it)) => (it.owner, Some(from_alloy(it.spender))),
         Ok(PrivateCalls::nonces(it)) => (it.owner, None),
+        Ok(PrivateCalls::totalSupply(_)) => {
+            return target.token().is_none_or(|token| privacy.reveal_supply(token));
+        }
         Err(_) => return true,
     };
     spender.is_some_and(|it| to_alloy(it) == inputs.caller || privacy.is_own(it))

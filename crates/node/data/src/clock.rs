@@ -137,8 +137,11 @@ pub fn offline_time_ms(dir: &Path) -> u64 {
 
 /// The ledger clock of a running node.
 pub struct NodeClock {
+    dir: PathBuf,
     source: Arc<dyn Clock>,
     clock: Mutex<LedgerClock>,
+    /// The checkpoint in the clock file. It is locked first, so that an older one cannot follow.
+    saved: Mutex<Option<Reading>>,
 }
 
 impl NodeClock {
@@ -152,7 +155,36 @@ impl NodeClock {
         if let Some(Err(error)) = config.confirmed_time_ms.map(|time_ms| clock.confirm(time_ms)) {
             tracing::warn!(%error, "ignoring --confirm-clock");
         }
-        Self { source, clock: Mutex::new(clock) }
+        let (dir, clock) = (config.data.clone(), Mutex::new(clock));
+        let opened = Self { dir, source, clock, saved: Mutex::default() };
+        opened.save_or_warn(false);
+        opened
+    }
+
+    /// Writes the clock file if it is out of date, or if `is_forced`. An unconfirmed time is never
+    /// written.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn save(&self, is_forced: bool) -> io::Result<()> {
+        let offset = |at: Reading| i128::from(at.wall_ms) - i128::from(at.monotonic_ms);
+        let mut saved = self.saved.lock();
+        let Some(checkpoint) = self.now().checkpoint() else { return Ok(()) };
+        let is_current = saved.is_some_and(|saved| {
+            saved.monotonic_ms.abs_diff(checkpoint.monotonic_ms) <= SAVE_INTERVAL_MS
+                && offset(saved).abs_diff(offset(checkpoint)) <= SAVE_STEP_MS
+        });
+        if is_current && !is_forced {
+            return Ok(());
+        }
+        *saved = Some(checkpoint);
+        save(&self.dir, &*self.source, checkpoint)
+    }
+
+    fn save_or_warn(&self, is_forced: bool) {
+        if let Err(error) = self.save(is_forced) {
+            tracing::warn!(%error, "cannot write the clock file");
+        }
     }
 
     /// Advances the ledger clock to the present and locks it.
@@ -169,26 +201,13 @@ impl NodeClock {
         ClockStatus { time_ms: clock.time_ms(), system_time_ms: clock.reading().wall_ms, alert }
     }
 
-    /// Logs alerts and keeps the clock file in `dir` up to date, until `last_block_ms` returns
-    /// `None` because the node stops.
-    pub fn monitor(&self, dir: &Path, last_block_ms: impl Fn() -> Option<u64>) {
-        let offset = |at: Reading| i128::from(at.wall_ms) - i128::from(at.monotonic_ms);
-        let (mut logged, mut saved) = (None, None);
+    /// Logs alerts and keeps the clock file up to date, until `last_block_ms` returns `None`
+    /// because the node stops.
+    pub fn monitor(&self, last_block_ms: impl Fn() -> Option<u64>) {
+        let mut logged = None;
         loop {
             let (last_block_ms, clock) = (last_block_ms(), self.now().clone());
-            let is_stale = |checkpoint: &Reading| {
-                saved.is_none_or(|saved: Reading| {
-                    last_block_ms.is_none()
-                        || saved.monotonic_ms.abs_diff(checkpoint.monotonic_ms) > SAVE_INTERVAL_MS
-                        || offset(saved).abs_diff(offset(*checkpoint)) > SAVE_STEP_MS
-                })
-            };
-            if let Some(checkpoint) = clock.checkpoint().filter(is_stale) {
-                saved = Some(checkpoint);
-                if let Err(error) = save(dir, &*self.source, checkpoint) {
-                    tracing::warn!(%error, "cannot write the clock file");
-                }
-            }
+            self.save_or_warn(last_block_ms.is_none());
             let Some(last_block_ms) = last_block_ms else { return };
             let problem = clock.problem(last_block_ms);
             // That is the state of every starting member. If it lasts, readiness reports it.

@@ -49,6 +49,7 @@ pub(super) const CODES: &[Code] = &[
     Code(410, "retired", "The item is finished and has left the state. Its versions can be read and proven."),
     Code(421, "witness", "The node holds no balances; `detail` lists nodes that do."),
     Code(422, "name_not_attested", "The payee name opens no commitment that a trusted sponsor has made for the user."),
+    Code(503, "clock_not_saved", "The node cannot write its confirmed clock to disk. Mend that, and confirm it again."),
     Code(503, "payee_names_unavailable", "The node cannot read or write its payee names. Use another node."),
     Code(422, "irregular_time_zone", "The zone's future clock changes follow no single rule."),
     Code(422, SQLSTATE, "A statement failed; the code is its SQLSTATE, such as `42P01`."),

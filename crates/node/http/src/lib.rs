@@ -45,6 +45,7 @@ mod stream;
 mod submit;
 mod time_zone;
 mod timeline;
+mod token_proofs;
 mod transaction;
 mod zones;
 
@@ -104,6 +105,7 @@ pub struct Api {
     event_blocks: BlockCache,
     /// The memory for one trial balance, in bytes.
     trial_balance_bytes: usize,
+    token_proofs: token_proofs::PublicTokenProofs,
     filters: eth::Filters,
     phones: passkey::Phones,
     web: WebApp,
@@ -134,6 +136,7 @@ impl Api {
             cluster,
             health,
             metrics,
+            token_proofs: token_proofs::PublicTokenProofs::default(),
             planner,
             limiter,
             forwarder,

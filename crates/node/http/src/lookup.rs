@@ -496,6 +496,7 @@ pub(super) struct TokensQuery {
     responses((status = 200, body = Vec<TokenView>, description = "The tokens.")))]
 pub(super) async fn tokens(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Query(query): Query<TokensQuery>,
 ) -> ApiResult<Vec<TokenView>> {
     let (tokens, newest) = {
@@ -507,7 +508,7 @@ pub(super) async fn tokens(
         };
         let rows = (first..=u32::MAX).take(count).map_while(|id| ledger.tokens().get(&TokenId(id)));
         let mut reader = TrackedReader::new(&ledger, api.reader.time_ms());
-        let tokens = rows.map(|row| reader.token(row)).collect();
+        let tokens = rows.map(|row| reader.token(row, caller.0.viewer())).collect();
         (tokens, reader.newest)
     };
     wait_final(&api, newest).await?;
@@ -520,12 +521,13 @@ pub(super) async fn tokens(
     responses((status = 200, body = TokenView, description = "The token."), (status = 404)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<TokenView> {
     let id = api.token(&parse(&id, "token")?)?;
     let read = |rows: &mut TrackedReader<'_>| {
         let row = rows.ledger.tokens().get(&id).ok_or_else(unknown_token)?;
-        Ok(rows.token(row))
+        Ok(rows.token(row, caller.0.viewer()))
     };
     read_final(&api, read).await.map(Json)
 }

@@ -9,6 +9,7 @@ use super::lookup::{
 };
 use super::record::{parse_key, parse_table, unknown_row};
 use super::retired::{locate_row, retired};
+use super::token_proofs::public_proof;
 use super::transaction::{locate, unknown_transaction, withheld_transaction};
 use super::{Api, ApiResult};
 use axum::Json;
@@ -24,6 +25,7 @@ use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::query::history::{self, BlockCursor};
 use kanjo_node_data::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget};
 use kanjo_node_data::query::reader::Reader;
+use kanjo_node_data::query::rows::token_of;
 use kanjo_node_engine::pipeline::sequencer::{StateQuery, ToSequencer};
 use kanjo_proof::Subtrees as _;
 use kanjo_proof::file::ProofFile;
@@ -140,7 +142,7 @@ pub(super) fn state_proof(reader: &Reader, answer: ProofAnswer) -> Result<Proof,
     Ok(Proof::State(StateProof { at: answer.at, row }))
 }
 
-async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
+pub(super) async fn row_proof(api: Arc<Api>, target: ProofTarget) -> ApiResult<ProofFile> {
     let answer = query_state(&api, target).await?;
     blocking(move || file(&api.reader, state_proof(&api.reader, answer)?)).await
 }
@@ -188,6 +190,9 @@ pub(super) async fn record(
         .await;
     }
     caller.check_neighbours(table)?;
+    if table == Table::Tokens && !caller.ask(&api, |it, rows| it.may_read_key(rows, table, key)) {
+        return public_proof(api, token_of(key)).await;
+    }
     if !table.retires_items() {
         caller.check_key(&api, table, key)?;
         return row_proof(api, ProofTarget::Row(table, key)).await;
@@ -201,17 +206,22 @@ pub(super) async fn record(
     blocking_file(api, move |reader| state_proof(reader, answer)).await
 }
 
-/// Returns a proof of a token's current record, or of its absence.
+/// Returns a proof of a token's current record, or of its absence. A client that may not read the
+/// totals of a bank's deposit token gets an earlier record, with the current policy.
 #[utoipa::path(get, path = "/v1/proofs/tokens/{id}", tag = "proofs", operation_id = "prove_token",
     params(("id" = TokenRef, Path, description = "The token.")),
     responses((status = 200, body = schema::ProofFile, description = "A proof file."), (status = 404)))]
 pub(super) async fn token(
     State(api): State<Arc<Api>>,
+    caller: Caller,
     Path(id): Path<String>,
 ) -> ApiResult<ProofFile> {
     let id = api.token(&parse(&id, "token")?)?;
     if id == TokenId(0) || id == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
+    }
+    if !caller.ask(&api, |viewer, rows| viewer.may_read_totals(rows, id)) {
+        return public_proof(api, id).await;
     }
     row_proof(api, ProofTarget::Token(id)).await
 }

@@ -169,7 +169,19 @@ pub(super) async fn confirm_clock(
         ApiError::new(StatusCode::CONFLICT, "clock_mismatch", message).field("time_ms")
     })?;
     tracing::warn!(time_ms, "an operator confirmed the system clock");
-    Ok(Json(api.reader.clock_status()))
+    // What the answer reports must survive a crash, so it is read before the file is written.
+    let status = api.reader.clock_status();
+    super::lookup::blocking(move || {
+        api.reader.clock.save(true).map_err(|error| {
+            let message = format!(
+                "The clock is confirmed, but a restart would forget that: {error}. Mend the disk, \
+                 and confirm it again."
+            );
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "clock_not_saved", message)
+        })
+    })
+    .await?;
+    Ok(Json(status))
 }
 
 /// Returns the state of this node's continuous backup: its height, last success and last error.

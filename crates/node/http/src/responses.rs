@@ -7,9 +7,11 @@ use kanjo_api::{
     AuthorityView, BalanceView, FreezeScope, FreezeView, QuotasView, SuspensionView, TermsView,
     TokenView,
 };
+use kanjo_auth::policy::Viewer;
 use kanjo_ledger::Ledger;
 use kanjo_ledger::state::rows::{StateRow, TokenRow};
 use kanjo_ledger::state::table::Row as _;
+use kanjo_node_data::query::rows::LedgerRows;
 use kanjo_types::books::ClassificationRecord;
 use kanjo_types::journal::Balances;
 use kanjo_types::label::LabelSubject;
@@ -128,7 +130,11 @@ impl<'a> TrackedReader<'a> {
         let mut views = Vec::new();
         for (scope, target) in targets {
             let record = self.get::<FreezeRecord>(RowKey::freeze(state.token, target));
-            for freeze in record.into_iter().flat_map(|it| it.at(self.time_ms)) {
+            let inherited = match scope {
+                FreezeScope::Wallet => self.ledger.inherited_freezes(state.token, state.wallet),
+                FreezeScope::User | FreezeScope::Token => Vec::new(),
+            };
+            for freeze in record.into_iter().flat_map(|it| it.at(self.time_ms)).chain(inherited) {
                 let Freeze { action, direction, until_ms } = freeze;
                 // A freeze of the token also binds the other side of each payment.
                 let direction =
@@ -172,7 +178,7 @@ impl<'a> TrackedReader<'a> {
     }
 
     /// Returns a token with its policy and role holders.
-    pub(super) fn token(&mut self, row: &'a TokenRow) -> TokenView {
+    pub(super) fn token(&mut self, row: &'a TokenRow, viewer: Viewer<'_>) -> TokenView {
         self.track(row.location());
         let record = &row.record;
         let rules = record.rules.as_deref();
@@ -180,16 +186,19 @@ impl<'a> TrackedReader<'a> {
         let policy = self.policy(row).cloned().unwrap_or_default();
         let freezes = self.get::<FreezeRecord>(RowKey::freeze(record.id, FreezeTarget::Token));
         let frozen = freezes.and_then(|it| it.longest_at(self.time_ms));
+        let totals_hidden = !viewer.may_read_totals(&LedgerRows(self.ledger), record.id);
+        let shown = |amount| if totals_hidden { Amount::ZERO } else { amount };
         TokenView {
             id: record.id,
             symbol: record.symbol.clone(),
             name: record.name.clone(),
             decimals: record.decimals,
             issuer: record.issuer,
-            issued: record.issued,
-            redeemed: record.redeemed,
-            supply: record.issued.checked_sub(record.redeemed).unwrap_or_default(),
-            credit: rules.map_or(Amount::ZERO, |rules| rules.credit),
+            issued: shown(record.issued),
+            redeemed: shown(record.redeemed),
+            supply: shown(record.issued.checked_sub(record.redeemed).unwrap_or_default()),
+            credit: shown(rules.map_or(Amount::ZERO, |rules| rules.credit)),
+            totals_hidden,
             policy,
             charter: rules.map(|rules| rules.charter.clone()).unwrap_or_default(),
             scheduled_policy: scheduled.filter(|scheduled| scheduled.from_ms > self.time_ms),

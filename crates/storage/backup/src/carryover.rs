@@ -4,6 +4,7 @@
 //! # Invariants
 //! - Every line of an audit log that a manifest lists is in all later manifests of that node.
 //! - Once a manifest has a credentials file, all later ones do: without it a server is open.
+//! - The same holds for the files from an operator's home directory, which not every writer has.
 
 use crate::BackupError;
 use crate::format::FileEntry;
@@ -11,6 +12,8 @@ use kanjo_types::Hash;
 
 /// The directory of a restored node that holds the displaced files, by manifest sequence number.
 pub const SUPERSEDED: &str = "superseded";
+/// The directory of a restored node that holds the files from an operator's home directory.
+pub const OPERATOR_HOME: &str = "operator-home";
 const AUDIT_LOGS: [&str; 2] = ["auth/audit/", "access/audit/"];
 const CREDENTIALS: [&str; 4] = [
     "auth/credentials.json",
@@ -34,7 +37,9 @@ pub(crate) fn carried_over(
     for old in previous {
         let new = current.iter().find(|new| new.path == old.path);
         let is_credentials = CREDENTIALS.contains(&old.path.as_str());
-        if old.path.split('/').next() == Some(SUPERSEDED) || is_credentials && new.is_none() {
+        let top = old.path.split('/').next();
+        let is_needed = is_credentials || top == Some(OPERATOR_HOME);
+        if top == Some(SUPERSEDED) || is_needed && new.is_none() {
             kept.push(old.clone());
         } else if is_credentials && new != Some(old) {
             credentials.push(old);

@@ -33,6 +33,10 @@ pub(crate) fn manifests_dir(node: &str) -> String {
     format!("{NODES}/{node}/manifests")
 }
 
+pub(crate) fn purged_dir(node: &str) -> String {
+    format!("{NODES}/{node}/purged")
+}
+
 pub(crate) fn chunk_name(node: &str, chunk: &Hash) -> String {
     format!("{NODES}/{node}/chunks/{}", hex::encode(chunk.0))
 }

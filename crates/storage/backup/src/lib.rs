@@ -10,6 +10,7 @@
 //! blocks/HEIGHT                 consecutive final blocks          backup key
 //! nodes/ID/manifests/SEQUENCE   the list of one node's files      that node's key
 //! nodes/ID/chunks/HASH          their content                     that node's key
+//! nodes/ID/purged/SEQUENCE      where the next purge continues    that node's key
 //! ```
 //! # Invariants
 //! - An object is created atomically and only if its name is free, and is never changed.
@@ -33,11 +34,11 @@ mod s3;
 mod target;
 mod writer;
 
-pub use carryover::SUPERSEDED;
+pub use carryover::{OPERATOR_HOME, SUPERSEDED};
 pub use error::{BackupError, Damage};
 pub use format::{Ledger, Record, Tip};
 pub use key::{BackupKey, Key, RestoreKey};
 pub use reader::{Backup, NodeBackup, NodeFiles};
 pub use retention::Expiry;
 pub use target::Target;
-pub use writer::{Source, Writer};
+pub use writer::{FileList, Source, Writer};

@@ -182,6 +182,26 @@ impl Backup {
         if next < expected { Err(BackupError::MissingBlocks(next).into()) } else { Ok(()) }
     }
 
+    /// Returns the blocks above `height` that are in undamaged objects, without checking that they
+    /// form one history.
+    ///
+    /// # Errors
+    /// Fails, also in an item, if the target does.
+    pub fn intact_blocks_after(
+        &self,
+        height: u64,
+    ) -> Result<impl Iterator<Item = Result<Record, BackupError>>, BackupError> {
+        let mut segments = self.store.numbers(BLOCKS, 0)?;
+        segments.drain(..segments.partition_point(|first| *first <= height).saturating_sub(1));
+        Ok(segments.into_iter().flat_map(move |first| match self.segment(first) {
+            Ok(records) => {
+                records.into_iter().filter(|it| it.tip.height > height).map(Ok).collect()
+            }
+            Err(BackupError::Damaged { .. }) => Vec::new(),
+            Err(error) => vec![Err(error)],
+        }))
+    }
+
     /// Returns the newest manifest of each node, or the reason why it is unreadable.
     ///
     /// # Errors

@@ -5,7 +5,9 @@
 //! - Readers start as early as they can. So a base that someone has added hides no blocks, and an
 //!   interrupted deletion leaves a valid backup.
 
-use crate::format::{BASES, BLOCKS, SNAPSHOTS, chunk_name, manifests_dir, numbered};
+use crate::format::{
+    BASES, BLOCKS, FileEntry, SNAPSHOTS, chunk_name, manifests_dir, numbered, purged_dir,
+};
 use crate::{Backup, BackupError, Damage, Writer};
 use kanjo_types::Hash;
 use std::collections::BTreeSet;
@@ -145,23 +147,66 @@ impl Writer {
     /// # Errors
     /// Fails if a manifest is unreadable, or the target fails.
     pub fn expire_files(&self, before_ms: u64) -> Result<(), BackupError> {
+        let manifests = manifests_dir(&self.node.id());
+        self.delete_replaced("", 0, before_ms, |old| {
+            self.backup.store.delete(&numbered(&manifests, old))
+        })
+    }
+
+    /// Deletes the versions of the files under `prefix` that were replaced before `before_ms`, and
+    /// keeps those of all other files. Every call must give the same prefix.
+    ///
+    /// # Errors
+    /// Fails if a manifest is unreadable, or the target fails.
+    pub fn purge_files(&self, prefix: &str, before_ms: u64) -> Result<(), BackupError> {
+        let (store, marks) = (&self.backup.store, purged_dir(&self.node.id()));
+        let earlier = store.numbers(&marks, 0)?;
+        let mut next = None;
+        self.delete_replaced(prefix, earlier.last().copied().unwrap_or(0), before_ms, |old| {
+            next = Some(old + 1);
+            Ok(())
+        })?;
+        let Some(next) = next else { return Ok(()) };
+        let name = numbered(&marks, next);
+        store.create(&name, &self.node.seal(&name, &next)?)?;
+        // A target that refuses this has had nothing to purge, so that is no failure.
+        let _ = earlier.iter().try_for_each(|mark| store.delete(&numbered(&marks, *mark)));
+        Ok(())
+    }
+
+    /// Goes through the manifests from `first` on that were replaced before `before_ms`. For each,
+    /// it deletes the chunks under `prefix` that neither the next nor the current one lists, and
+    /// then calls `done`.
+    fn delete_replaced(
+        &self,
+        prefix: &str,
+        first: u64,
+        before_ms: u64,
+        mut done: impl FnMut(u64) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
         let (store, id) = (&self.backup.store, self.node.id());
         let read = |sequence: &u64| {
             let node = self.backup.node(id.clone(), *sequence)?;
-            let chunks = node.entries(&self.node)?.into_iter().flat_map(|entry| entry.chunks);
-            Ok::<_, BackupError>((node.time_ms(), chunks.collect::<BTreeSet<Hash>>()))
+            Ok::<_, BackupError>((node.time_ms(), node.entries(&self.node)?))
         };
-        let sequences = store.numbers(&manifests_dir(&id), 0)?;
-        let Some((_, current)) = sequences.last().map(read).transpose()? else { return Ok(()) };
+        let chunks = |entries: &[FileEntry], prefix: &str| -> BTreeSet<Hash> {
+            let wanted = entries.iter().filter(|it| it.path.starts_with(prefix));
+            wanted.flat_map(|it| &it.chunks).copied().collect()
+        };
+        let sequences = store.numbers(&manifests_dir(&id), first)?;
+        let [oldest, .., newest] = sequences.as_slice() else { return Ok(()) };
+        let (current, mut entries) = (chunks(&read(newest)?.1, ""), read(oldest)?.1);
         for (old, next) in sequences.iter().zip(sequences.iter().skip(1)) {
-            let (replaced_ms, kept) = read(next)?;
+            let (replaced_ms, later) = read(next)?;
             if replaced_ms >= before_ms {
                 break;
             }
-            for chunk in read(old)?.1.difference(&kept).filter(|it| !current.contains(it)) {
+            let (listed, kept) = (chunks(&entries, prefix), chunks(&later, ""));
+            for chunk in listed.difference(&kept).filter(|it| !current.contains(it)) {
                 store.delete(&chunk_name(&id, chunk))?;
             }
-            store.delete(&numbered(&manifests_dir(&id), *old))?;
+            done(*old)?;
+            entries = later;
         }
         Ok(())
     }

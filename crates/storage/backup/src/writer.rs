@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// A segment is closed when its blocks reach this size.
@@ -38,6 +38,9 @@ pub trait Source {
         0
     }
 }
+
+/// Files to store, by their paths in a restored directory.
+pub type FileList = BTreeMap<String, PathBuf>;
 
 /// A file's inode, size and change time.
 type FileVersion = (u64, u64, i64, i64);
@@ -210,15 +213,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Stores the files that `list` names, relative to `dir`, as this node's current ones. Writes
-    /// nothing if neither they nor the end of the backup have changed.
+    /// Stores the files that `list` names as this node's current ones. Writes nothing if neither
+    /// they nor the end of the backup have changed.
     ///
     /// # Errors
     /// Fails if a file or the target does; the previous manifest stays current.
     pub fn write_files(
         &mut self,
-        dir: &Path,
-        list: &dyn Fn() -> Result<Vec<String>, BackupError>,
+        list: &dyn Fn() -> Result<FileList, BackupError>,
         now_ms: u64,
     ) -> Result<(), BackupError> {
         let manifests = manifests_dir(&self.node.id());
@@ -235,8 +237,8 @@ impl Writer {
         }
         let listed = previous.iter().flat_map(|it| &it.0).flat_map(|entry| &entry.chunks);
         let (listed, mut entries) = (listed.copied().collect(), Vec::new());
-        for path in list()? {
-            if let Some(chunks) = self.write_file(dir, &path, &listed)? {
+        for (path, file) in list()? {
+            if let Some(chunks) = self.write_file(&file, &path, &listed)? {
                 entries.push(FileEntry { path, chunks });
             }
         }
@@ -244,6 +246,8 @@ impl Writer {
         if let Some((sequence, (previous, _))) = newest.zip(previous.as_ref()) {
             let kept = carried_over(sequence, previous, &entries, &|id| self.read_chunk(id))?;
             entries.extend(kept);
+            // Writers with different home directories then agree that nothing has changed.
+            entries.sort_by(|a, b| a.path.cmp(&b.path));
         }
         // A manifest never forgets blocks, or it would hide their deletion.
         let next_height = self.next_height().max(previous.as_ref().map_or(0, |it| it.1));
@@ -267,7 +271,7 @@ impl Writer {
         if self.backup.store.numbers(&manifests, sequence)?.is_empty() {
             return Err(crate::Damage::Missing.of(&name));
         }
-        self.write_files(dir, list, now_ms)
+        self.write_files(list, now_ms)
     }
 
     /// Returns whether the backup holds files of this node.
@@ -287,16 +291,15 @@ impl Writer {
     /// the previous manifest has `listed` were read back then.
     fn write_file(
         &mut self,
-        dir: &Path,
+        path: &Path,
         name: &str,
         listed: &BTreeSet<Hash>,
     ) -> Result<Option<Vec<Hash>>, BackupError> {
-        let path = dir.join(name);
-        let file = match File::open(&path) {
+        let file = match File::open(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened.map_err(BackupError::io(&path))?,
+            opened => opened.map_err(BackupError::io(path))?,
         };
-        let about = file.metadata().map_err(BackupError::io(&path))?;
+        let about = file.metadata().map_err(BackupError::io(path))?;
         let version = (about.ino(), about.size(), about.ctime(), about.ctime_nsec());
         if let Some((_, chunks)) = self.cache.get(name).filter(|(known, _)| *known == version) {
             return Ok(Some(chunks.clone()));
@@ -307,7 +310,7 @@ impl Writer {
                 if rest.limit() < CHUNK_BYTES as u64 { TAIL_CHUNK_BYTES } else { CHUNK_BYTES };
             let mut content = Zeroizing::new(Vec::with_capacity(size));
             let read = rest.by_ref().take(size as u64).read_to_end(&mut content);
-            if read.map_err(BackupError::io(&path))? == 0 {
+            if read.map_err(BackupError::io(path))? == 0 {
                 break;
             }
             let id = self.node.chunk_id(&content);

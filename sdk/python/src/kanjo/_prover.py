@@ -75,11 +75,10 @@ class Prover(Queries):
             heights = {signed.header.height for signed in headers_of(file.proof)} - {pin.height}
             links = tuple(self._link(*sorted((height, pin.height))) for height in heights)
             file = replace(file, history_links=links)
-        # A proof of the past has an old header by nature.
+        # A proof of the past has an old header by nature. A token's symbol and decimals stay.
         anchor = file.proof.anchor if isinstance(file.proof, t.StatementProof) else file.proof
-        if self._max_age_s is not None and not isinstance(
-            anchor, t.VersionProof | t.TransactionProof
-        ):
+        is_past = isinstance(anchor, t.VersionProof | t.TransactionProof)
+        if self._max_age_s is not None and not is_past and not path.startswith("tokens/"):
             limit = t.MaxAge(now_ms=time.time_ns() // 1_000_000, age_ms=int(self._max_age_s * 1000))
             policy = replace(policy, max_age=limit)
         return verify_proof(file, self.genesis, policy).fact

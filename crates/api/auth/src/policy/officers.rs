@@ -207,6 +207,19 @@ impl Viewer<'_> {
         self.reads_ledger() || rows.has_officer(token, self.users)
     }
 
+    /// Returns whether the client may learn how much of a token was issued and redeemed.
+    #[must_use]
+    pub fn may_read_totals(self, rows: &dyn Rows, token: TokenId) -> bool {
+        self.reads_ledger() || !rows.hides_totals(token) || self.may_read_token(rows, token)
+    }
+
+    /// Returns whether the client may read the rows of all tokens in a range of keys.
+    pub(super) fn may_read_token_rows(self, rows: &dyn Rows, from: RowKey, to: RowKey) -> bool {
+        // Tokens are numbered from 1 without gaps.
+        let tokens = (token_at(from, 0).0.max(1)..=token_at(to, 0).0).map(TokenId);
+        tokens.take_while(|it| rows.issuer(*it).is_some()).all(|it| self.may_read_totals(rows, it))
+    }
+
     /// Returns whether the client may read a wallet's balance and journal in one token.
     #[must_use]
     pub fn may_read_state(self, rows: &dyn Rows, wallet: WalletId, token: TokenId) -> bool {

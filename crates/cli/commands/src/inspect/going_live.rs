@@ -2,13 +2,20 @@
 //!
 //! A check that the client's scopes do not allow is reported as missing. It is not tried, because
 //! each denial would be recorded as an attack.
+//!
+//! # Invariant
+//! Following a piece of advice, in the order of its commands, stops no running business. Each
+//! command has a line of its own, and its capitals are for the reader to fill in.
 
 use kanjo_api::health::Problem;
 use kanjo_api::{AuthorityView, QuotasView, TokenView};
-use kanjo_cli_kit::home::AddressBook;
-use kanjo_client::{Client, ClientError, Optional as _, now_ms};
+use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::home::{AddressBook, Home};
+use kanjo_client::{Client, Optional as _, now_ms};
 use kanjo_types::money::Role;
 use kanjo_types::quota::Resource;
+use kanjo_types::{Genesis, UserId};
+use std::collections::BTreeSet;
 
 /// The usage of a quota, in percent, from which it is reported.
 const QUOTA_PERCENT: u128 = 80;
@@ -19,15 +26,24 @@ const CHECKED_MAX: usize = 64;
 /// The roles with which one person could create or take money.
 const POWERFUL_ROLES: [Role; 3] = [Role::Issuer, Role::Reverser, Role::Governor];
 
-type Warnings = Result<Vec<Problem>, ClientError>;
+type Warnings = CliResult<Vec<Problem>>;
 
 /// Returns the warnings about the ledger of `client`.
-pub(super) fn warnings(client: &Client, book: &AddressBook) -> Warnings {
-    let identity = client.identity()?;
+pub(super) fn warnings(client: &Client, home: &Home, book: &AddressBook) -> Warnings {
+    let (identity, genesis) = (client.identity()?, client.genesis()?);
     let has = |scope| identity.scopes.iter().any(|it| it == scope);
-    let mut found = [rules(client)?, tokens(client, book)?].concat();
+    let mut tokens = client.tokens()?;
+    // The ledger's own token is not meant for customers' money.
+    tokens.retain(|it| it.symbol != "VSM");
+    tokens.truncate(CHECKED_MAX);
+    let mut found = Vec::from_iter(rules(&genesis));
+    found.extend(tokens.iter().flat_map(|token| sole_officers(token, book)));
+    found.extend(tokens.iter().flat_map(|token| too_few_officers(token, book)));
+    found.extend(tokens.iter().filter_map(|token| treasury_fee(token, book)));
     if identity.name.is_none() {
-        let message = "Every account on this machine can use the API. Run 'kanjo api-key create'.";
+        // A first key would lock out every service that runs without one.
+        let message = "This is a development ledger, which every account on this machine can use. \
+            For real money, create another with 'kanjo init'.";
         found.push(Problem::new("no_credentials", message));
     }
     let unchecked = |why| vec![Problem::new("not_checked", why)];
@@ -36,18 +52,17 @@ pub(super) fn warnings(client: &Client, book: &AddressBook) -> Warnings {
         false => unchecked("The backup was not checked: ask a node, with the scope monitor."),
     });
     found.extend(match has("read-all") {
-        true => quotas(client, book)?,
-        false => unchecked("The quotas were not checked: that takes the scope read-all."),
+        true => [unsaved_keys(client, home, &genesis, &tokens)?, quotas(client, book)?].concat(),
+        false => unchecked("Keys and quotas were not checked: that takes the scope read-all."),
     });
     Ok(found)
 }
 
-fn rules(client: &Client) -> Warnings {
-    let rules = client.genesis()?.rules;
+fn rules(genesis: &Genesis) -> Option<Problem> {
     let message = "Anyone can register users or create tokens. A ledger from 'kanjo init' lets only \
         operators do that.";
-    let is_open = rules.open_registration || rules.open_tokens;
-    Ok(Vec::from_iter(is_open.then(|| Problem::new("open_ledger", message))))
+    let is_open = genesis.rules.open_registration || genesis.rules.open_tokens;
+    is_open.then(|| Problem::new("open_ledger", message))
 }
 
 fn backup(metrics: &str, now_ms: u64) -> Option<Problem> {
@@ -57,7 +72,8 @@ fn backup(metrics: &str, now_ms: u64) -> Option<Problem> {
     let Some(succeeded_s) = value("kanjo_backup_success_timestamp_seconds") else {
         return Some(Problem::new(
             "no_backup",
-            "This node has no backup. Set backup-to and backup-key.",
+            "This node has no backup. Create its keys, and restart the node with --backup-to and \
+             --backup-key:\nkanjo backup keygen DIR",
         ));
     };
     let is_old = (now_ms / 1_000).saturating_sub(succeeded_s) > BACKUP_AGE_MAX_S;
@@ -66,49 +82,111 @@ fn backup(metrics: &str, now_ms: u64) -> Option<Problem> {
         .then(|| Problem::new("backup_failing", message))
 }
 
-fn tokens(client: &Client, book: &AddressBook) -> Warnings {
-    let tokens = client.tokens()?;
-    // The ledger's own token is not meant for customers' money.
-    let currencies = || tokens.iter().filter(|it| it.symbol != "VSM").take(CHECKED_MAX);
-    let charges_treasury = |token: &&TokenView| {
-        book.treasury.is_some() && token.policy.fee.is_some_and(|fee| fee.treasury.is_none())
-    };
-    let sole = currencies().filter_map(|TokenView { symbol, authorities, .. }| {
-        let sole = authorities.iter().filter(|it| it.threshold == 1).map(|it| it.role);
-        let roles = Vec::from_iter(sole.filter(|it| POWERFUL_ROLES.contains(it)).map(Role::name));
-        let message = format!(
-            "One officer alone is the {} of {symbol}. Require two: kanjo token role set {symbol} \
-             ROLE=USER,USER:2",
-            roles.join(", ")
-        );
-        (!roles.is_empty()).then(|| Problem::new("sole_officer", message))
+/// Returns the local name and the user of the Wallets Manager.
+fn manager(book: &AddressBook) -> Option<(&String, &UserId)> {
+    book.users.iter().find(|(name, _)| is_manager(book, name))
+}
+
+fn sole_officers(token: &TokenView, book: &AddressBook) -> Vec<Problem> {
+    let symbol = &token.symbol;
+    let is_sole = |it: &&AuthorityView| it.threshold == 1 && POWERFUL_ROLES.contains(&it.role);
+    let sole = Vec::from_iter(token.authorities.iter().filter(is_sole));
+    let issuing_manager = manager(book).map(|(name, user)| {
+        (name, sole.iter().any(|it| it.role == Role::Issuer && it.holders.contains(user)))
     });
-    let manager = book.users.iter().find(|(name, _)| is_manager(book, name)).map(|(_, id)| id);
-    let unreachable = currencies().flat_map(|token| {
-        // The manager proposes freezes and chargebacks, but approves nothing.
-        let needs_manager = move |it: &&AuthorityView| {
-            let officers = it.holders.iter().filter(|user| Some(*user) != manager).count();
-            it.threshold > 1
-                && officers < usize::from(it.threshold)
-                && ![Role::Freezer, Role::Reverser].contains(&it.role)
+    let issuing_manager = issuing_manager.and_then(|(name, issues)| issues.then_some(name));
+    let mut found = Vec::from_iter(issuing_manager.map(|name| {
+        let has_limits = !token.policy.classes.is_empty();
+        let terms = format!("kanjo terms set {name} --token {symbol} --class UNLIMITED\n");
+        let message = format!(
+            "The Wallets Manager alone is the issuer of {symbol}, so its key can create money. To \
+             have it pay top-ups from its treasury, fund that before you take the role away:\n\
+             kanjo token role set {symbol} issuer={name},USER\n\
+             {}kanjo token issue {symbol} {name} AMOUNT\n\
+             kanjo token role set {symbol} issuer=USER,USER:2",
+            if has_limits { &terms } else { "" }
+        );
+        Problem::new("manager_issues", message)
+    }));
+    let roles = sole.iter().map(|it| it.role);
+    let roles = Vec::from_iter(roles.filter(|it| *it != Role::Issuer || issuing_manager.is_none()));
+    if !roles.is_empty() {
+        let names = Vec::from_iter(roles.iter().map(|it| it.name()));
+        let exception = match roles.contains(&Role::Issuer) {
+            true => ", except for the issuer of a bank link, which must sign alone",
+            false => "",
         };
-        token.authorities.iter().filter(needs_manager).map(|it| {
-            let (role, symbol) = (it.role.name(), &token.symbol);
-            let message = format!(
-                "The {role}s of {symbol} need the approval of the Wallets Manager, which never \
-                 gives it. Add an officer: kanjo token role set {symbol} {role}=USER,USER:2"
-            );
-            Problem::new("too_few_officers", message)
-        })
-    });
-    let charging = currencies().filter(charges_treasury).map(|TokenView { symbol, .. }| {
+        // The manager could otherwise no longer propose a chargeback.
+        let proposer = |role| {
+            let holds = |user| sole.iter().any(|it| it.role == role && it.holders.contains(user));
+            let manager = manager(book).filter(|it| role == Role::Reverser && holds(it.1));
+            manager.map_or_else(String::new, |(name, _)| format!("{name},"))
+        };
+        let commands = String::from_iter(roles.iter().map(|it| {
+            format!("\nkanjo token role set {symbol} {}={}USER,USER:2", it.name(), proposer(*it))
+        }));
         let message = format!(
-            "Withdrawals of {symbol} have a fee, so no full balance can be withdrawn. Run: kanjo \
-             token policy set {symbol} --fee-treasury MANAGER"
+            "One officer alone is the {} of {symbol}. Require two{exception}:{commands}",
+            names.join(", ")
         );
-        Problem::new("treasury_pays_fee", message)
-    });
-    Ok(sole.chain(unreachable).chain(charging).collect())
+        found.push(Problem::new("sole_officer", message));
+    }
+    found
+}
+
+fn too_few_officers(token: &TokenView, book: &AddressBook) -> Vec<Problem> {
+    let manager = manager(book).map(|(_, user)| user);
+    // The manager proposes freezes and chargebacks, but approves nothing.
+    let needs_manager = |it: &&AuthorityView| {
+        let officers = it.holders.iter().filter(|user| Some(*user) != manager).count();
+        it.threshold > 1
+            && officers < usize::from(it.threshold)
+            && ![Role::Freezer, Role::Reverser].contains(&it.role)
+    };
+    let problem = |it: &AuthorityView| {
+        let (role, symbol) = (it.role.name(), &token.symbol);
+        let message = format!(
+            "The {role}s of {symbol} need the approval of the Wallets Manager, which never gives \
+             it. Add an officer:\nkanjo token role set {symbol} {role}=USER,USER:2"
+        );
+        Problem::new("too_few_officers", message)
+    };
+    token.authorities.iter().filter(needs_manager).map(problem).collect()
+}
+
+fn treasury_fee(token: &TokenView, book: &AddressBook) -> Option<Problem> {
+    let (treasury, symbol) = (book.treasury?, &token.symbol);
+    token.policy.fee.filter(|fee| fee.treasury.is_none())?;
+    let name = book.wallet_name(treasury).map_or_else(|| treasury.to_string(), str::to_owned);
+    let message = format!(
+        "Withdrawals of {symbol} have a fee, so no full balance can be withdrawn. Exempt the \
+         treasury:\nkanjo token policy set {symbol} --fee-treasury {name}"
+    );
+    Some(Problem::new("treasury_pays_fee", message))
+}
+
+/// Asks for a copy of each key of an operator or officer that only this home directory has.
+fn unsaved_keys(client: &Client, home: &Home, genesis: &Genesis, tokens: &[TokenView]) -> Warnings {
+    let (mut keys, saved) = (home.keys().list()?, home.saved_keys()?);
+    keys.retain(|key| !saved.contains(&key.public()));
+    let officers = tokens.iter().flat_map(|it| &it.authorities).flat_map(|it| &it.holders);
+    let operators = genesis.rules.operators.iter().filter_map(|name| genesis.user_id(name));
+    let users: BTreeSet<UserId> = operators.chain(officers.copied()).collect();
+    let mut in_use = Vec::new();
+    for user in users.into_iter().take(CHECKED_MAX).filter(|_| !keys.is_empty()) {
+        in_use.extend_from_slice(client.user(user)?.access.keys());
+    }
+    let names = keys.iter().filter(|key| in_use.contains(&key.public())).map(|key| key.name());
+    let names = Vec::from_iter(names);
+    let message = format!(
+        "No backup has the signing key of {}, without which nothing can be issued or governed \
+         after a restore. Copy it from the home directory, {}, to a safe place, and say so:\n\
+         kanjo backup confirm {}",
+        names.join(", "),
+        home.keys().directory().display(),
+        names.join(" ")
+    );
+    Ok(Vec::from_iter((!names.is_empty()).then(|| Problem::new("key_not_backed_up", message))))
 }
 
 /// Returns whether the user with this local name is the Wallets Manager's.
@@ -127,8 +205,8 @@ fn quotas(client: &Client, book: &AddressBook) -> Warnings {
             let (used, limit, quota) = (used.get(resource), limits.get(resource), resource.name());
             if used > 0 && u128::from(used) * 100 >= u128::from(limit) * QUOTA_PERCENT {
                 let message = format!(
-                    "{name} has used {used} of its quota of {limit} {quota}. Raise it: kanjo user \
-                     quota {name} --set {quota}=LIMIT"
+                    "{name} has used {used} of its quota of {limit} {quota}. Raise it:\n\
+                     kanjo user quota {name} --set {quota}=LIMIT"
                 );
                 found.push(Problem::new("quota_near_end", message));
             }

@@ -45,9 +45,11 @@ pub fn status(ctx: &Context) -> CliResult {
     let client = ctx.client()?;
     let status = client.status()?;
     let book = ctx.home.book(status.chain)?;
-    let warnings = status.not_ready.is_none().then(|| going_live::warnings(&client, &book));
-    let unchecked =
-        |error| vec![Problem::new("not_checked", format!("The checks failed: {error}"))];
+    let warnings =
+        status.not_ready.is_none().then(|| going_live::warnings(&client, &ctx.home, &book));
+    let unchecked = |error: CliError| {
+        vec![Problem::new("not_checked", format!("The checks failed: {}", error.message))]
+    };
     let warnings = warnings.map(|it| it.unwrap_or_else(unchecked));
     // The status is most needed when the node is in trouble, so it does not depend on this.
     let cluster = client.cluster().ok();
@@ -62,7 +64,7 @@ pub fn status(ctx: &Context) -> CliResult {
         if let Some(warnings) = warnings.as_ref().filter(|it| !it.is_empty()) {
             say!();
             say!("{}", bold("Before going live"));
-            warnings.iter().for_each(|warning| say!("  - {}", warning.message));
+            warnings.iter().for_each(|it| say!("  - {}", it.message.replace('\n', "\n      ")));
         }
     })
 }

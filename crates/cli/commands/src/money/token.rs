@@ -169,7 +169,7 @@ fn list(ctx: &Context) -> CliResult {
                 token.symbol.clone(),
                 token.name.clone(),
                 token.decimals.to_string(),
-                group_digits(&token.supply.to_decimal(token.decimals)),
+                total_text(token, token.supply),
                 session.user_label(token.issuer),
                 policy_summary(token),
             ]);
@@ -181,10 +181,17 @@ fn list(ctx: &Context) -> CliResult {
     })
 }
 
+fn total_text(token: &TokenView, total: Amount) -> String {
+    match token.totals_hidden {
+        true => "hidden".to_owned(),
+        false => group_digits(&total.to_decimal(token.decimals)),
+    }
+}
+
 fn show(ctx: &Context, token: &str) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(token)?;
-    let shown = |amount: Amount| group_digits(&amount.to_decimal(token.decimals));
+    let shown = |amount: Amount| total_text(&token, amount);
     let labels = Labels::of(&session);
     ctx.output(&token, || {
         say!("Token {} ({})", bold(&token.symbol), token.name);

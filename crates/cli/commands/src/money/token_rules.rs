@@ -7,11 +7,12 @@ use kanjo_cli_kit::args::{GrantArg, parse_grant};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::{Labels, direction_text, grant_text, holders_text};
 use kanjo_cli_kit::error::{CliError, CliResult};
-use kanjo_cli_kit::output::text::{bold, utc};
+use kanjo_cli_kit::output::text::{bold, note, utc};
 use kanjo_cli_kit::policy::{PolicyArgs, PolicyPart, policy_lines, powers_given_up};
 use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
-use kanjo_types::money::AdminAction;
+use kanjo_types::UserId;
+use kanjo_types::money::{AdminAction, Grant, Role};
 use kanjo_types::policy::Policy;
 use serde_json::json;
 
@@ -123,12 +124,35 @@ pub fn role(ctx: &Context, command: RoleCommand) -> CliResult {
     let grant = args.grant.resolve(&session)?;
     let action = AdminAction::SetRole { token: token.id, grant: grant.clone() };
     let outcome = order(ctx, &session, action, Vec::new(), &args.order, Some("ROLE"))?;
+    explain_treasury(&session, &token, &grant);
     if ctx.json {
         return ctx.output(&outcome.json(json!({ "token": token.id, "grant": grant })), || {});
     }
     let labels = Labels::of(&session);
     let head = bold(&format!("Roles of {}", token.symbol));
     outcome.print(ctx, &session, &format!("{head}: {}.", grant_text(&grant, &labels)))
+}
+
+/// Says what changes if `grant` ends the Wallets Manager's power to issue alone. That is not
+/// refused, because it is also the answer to a stolen key.
+fn explain_treasury(session: &Session, token: &TokenView, grant: &Grant) {
+    let Some(name) = session.book.treasury.and_then(|it| session.book.wallet_name(it)) else {
+        return;
+    };
+    let issues = |holders: &[UserId], threshold: u8| {
+        threshold == 1 && session.book.users.get(name).is_some_and(|it| holders.contains(it))
+    };
+    let before = kanjo_cli_kit::roles::holders(token, Role::Issuer);
+    if grant.role == Role::Issuer
+        && issues(&before.users, before.threshold)
+        && !issues(&grant.holders, grant.threshold)
+    {
+        note(&format!(
+            "note: with this role, the Wallets Manager pays top-ups from its treasury, and \
+             withdrawals into it. Keep that funded: kanjo token issue {} {name} AMOUNT",
+            token.symbol
+        ));
+    }
 }
 
 /// Prints a token's freeze, policy, charter, pending policy change and role holders.

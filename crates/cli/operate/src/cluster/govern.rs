@@ -1,6 +1,7 @@
 //! Commands that change the cluster's membership. Governors sign each change.
 
 use clap::Args;
+use kanjo_cli_commands::inspect::status::protocol_text;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
@@ -173,6 +174,9 @@ pub fn activate(ctx: &Context, args: &ActivateArgs) -> CliResult {
             .hint("run the command with the release that the members have")
     })?;
     let done = format!("Protocol version {version} is active");
+    if version > protocol::RELEASED {
+        note(&format!("warning: this activates {}", protocol_text(version)));
+    }
     change_membership(ctx, MembershipChange::ActivateProtocol { version }, &args.govern, &done)
 }
 

@@ -73,7 +73,10 @@ impl FirstStartArgs {
         let plan = default_plan(ctx, data, name)?;
         if let Some(restore_key) = backup.generate_missing_keys()? {
             let file = restore_key.display();
-            note(&format!("Move {file} off this machine: nothing can be restored without it."));
+            note(&format!(
+                "Move {file} off this machine: nothing can be restored without it. The backup has \
+                 the operator's signing key, so keep a copy of its passphrase too."
+            ));
         }
         if !self.hosts.is_empty() {
             let dir = AuthDir::create(data)?;

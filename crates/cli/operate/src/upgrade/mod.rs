@@ -167,8 +167,8 @@ impl Upgrade<'_> {
         if self.release.protocol > before.protocol {
             let version = self.release.protocol;
             note(&format!(
-                "once the services are upgraded too, and no rollback is needed any more, activate \
-                 its protocol version with the new release: kanjo cluster activate {version}"
+                "the release has protocol version {version}. Once no rollback is needed any more, \
+                 its 'kanjo status' says how to activate that, and what it means for the data."
             ));
         }
         Ok(())

@@ -12,7 +12,7 @@ use kanjo_proof::state::LeafUpdate;
 use kanjo_types::block::{SupplyChange, TokenAmount};
 use kanjo_types::record::{self, Record, WalletStateRecord};
 use kanjo_types::stored::{Location, Row as StoredRow};
-use kanjo_types::{Amount, Hash, TokenId, protocol};
+use kanjo_types::{Amount, Hash, TokenId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes of a block, as input for the state trees and the header.
@@ -178,10 +178,8 @@ impl State {
         self.assert_supplies();
         let changed = std::mem::take(&mut self.changes.supply_changed).into_iter();
         let fees = std::mem::take(&mut self.changes.fees).into_iter();
-        // Everyone reads headers, and a bank's totals would show each payment to another bank.
-        let hides_banks = self.committed().protocol(self.latest_block()) >= protocol::SECOND;
         let is_public =
-            |token: &TokenId| !hides_banks || !self.committed().is_deposit_token(*token);
+            |token: &TokenId| !self.committed().hides_totals(*token, self.latest_block());
         let supply = changed.filter(is_public).filter_map(|token| self.supply_of(token)).collect();
         let fees = fees.filter(|(token, _)| is_public(token));
         let fees = fees.map(|(token, amount)| TokenAmount { token, amount }).collect();

@@ -9,6 +9,7 @@ use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
 use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::membership::Membership;
+use kanjo_types::protocol;
 use kanjo_types::quota::QuotaRecord;
 use kanjo_types::record::{AuxiliaryRecord, CoreTable, Record, RowKey, Table};
 use kanjo_types::relation::RelationRecord;
@@ -62,6 +63,12 @@ impl<'a> Committed<'a> {
     /// terms take effect from the next transaction.
     pub(crate) fn is_deposit_token(self, token: TokenId) -> bool {
         !self.is_empty(Table::InterbankAgreements) && self.terms_of(token).next().is_some()
+    }
+
+    /// Returns whether the totals of a token are kept from the public in `block`. Those of a bank
+    /// would show each payment to another bank.
+    pub(crate) fn hides_totals(self, token: TokenId, block: BlockContext) -> bool {
+        self.is_deposit_token(token) && self.protocol(block) >= protocol::SECOND
     }
 
     /// Returns the terms that the bank of `token` has set for others, in order of their tokens.

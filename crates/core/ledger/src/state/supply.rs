@@ -59,6 +59,12 @@ impl State {
         Some(SupplyChange { token, issued: record.issued, redeemed: record.redeemed })
     }
 
+    /// Returns whether only its officers and auditors may learn the totals of a token.
+    #[must_use]
+    pub fn hides_totals(&self, token: TokenId) -> bool {
+        self.committed().hides_totals(token, self.next_block())
+    }
+
     /// Returns a token's circulating total: balances, reservations and netting holdings, less
     /// overdrafts.
     #[must_use]

@@ -51,6 +51,36 @@ fn parse(line: &str) -> Option<PayeeNameOpening> {
     serde_json::from_str(line).ok()
 }
 
+fn path_in(dir: &Path, group: u8) -> PathBuf {
+    dir.join(format!("{group:02x}.jsonl"))
+}
+
+fn read_file(path: &Path) -> io::Result<String> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(String::from_utf8(bytes)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Rewrites the file of a group with the lines that `is_kept` accepts.
+fn retain(path: &Path, is_kept: impl Fn(&str) -> bool) -> io::Result<()> {
+    let text = read_file(path)?;
+    let rest = lines(&text).into_iter().filter(|line| is_kept(line));
+    let rest: String = rest.flat_map(|line| ["\n", line]).collect();
+    replace(path, rest.as_bytes(), Readers::Owner)
+}
+
+/// Deletes the names of `users` from the data directory of a node that is not running.
+pub fn remove(data: &Path, users: &BTreeSet<UserId>) -> io::Result<()> {
+    let groups: BTreeSet<u8> = users.iter().map(|user| user.0[0]).collect();
+    let paths = groups.into_iter().map(|group| path_in(&data.join(DIRECTORY), group));
+    paths.filter(|path| path.exists()).try_for_each(|path| {
+        retain(&path, |line| parse(line).is_some_and(|it| !users.contains(&it.user)))
+    })
+}
+
 impl PayeeNames {
     /// Describes the names in a data directory. This does not keep the ledger alive.
     pub fn new(data: &Path, ledger: &Arc<RwLock<Ledger>>) -> Self {
@@ -66,7 +96,7 @@ impl PayeeNames {
     }
 
     fn path(&self, group: u8) -> PathBuf {
-        self.dir.join(format!("{group:02x}.jsonl"))
+        path_in(&self.dir, group)
     }
 
     /// Returns whether the ledger attests a name. Once the node has stopped, it attests none.
@@ -90,12 +120,7 @@ impl PayeeNames {
 
     /// Returns the file of a group.
     pub fn read(&self, group: u8) -> io::Result<String> {
-        match fs::read(self.path(group)) {
-            Ok(bytes) => Ok(String::from_utf8(bytes)
-                .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(String::new()),
-            Err(error) => Err(error),
-        }
+        read_file(&self.path(group))
     }
 
     /// Returns a digest of each group, which does not depend on the order of its names.
@@ -160,10 +185,7 @@ impl PayeeNames {
         if !stale.is_empty() {
             // Looking up every name takes too long to hold up publications meanwhile.
             let _writing = self.writing.lock();
-            let text = self.read(group)?;
-            let rest = lines(&text).into_iter().filter(|it| !stale.contains(it) || is_kept(it));
-            let rest: String = rest.flat_map(|line| ["\n", line]).collect();
-            replace(&self.path(group), rest.as_bytes(), Readers::Owner)?;
+            retain(&self.path(group), |line| !stale.contains(line) || is_kept(line))?;
         }
         Ok(kept.len())
     }

@@ -38,6 +38,10 @@ impl Rows for LedgerRows<'_> {
     fn issuer(&self, token: TokenId) -> Option<UserId> {
         self.0.tokens().get(&token).map(|row| row.record.issuer)
     }
+
+    fn hides_totals(&self, token: TokenId) -> bool {
+        self.0.hides_totals(token)
+    }
 }
 
 /// For each token, whether one client is its officer. A scan of everyone's transactions thus looks
@@ -63,6 +67,10 @@ impl Rows for WithRoleCache<'_> {
 
     fn issuer(&self, token: TokenId) -> Option<UserId> {
         self.0.issuer(token)
+    }
+
+    fn hides_totals(&self, token: TokenId) -> bool {
+        self.0.hides_totals(token)
     }
 
     fn has_officer(&self, token: TokenId, users: &[UserId]) -> bool {
@@ -98,10 +106,14 @@ impl Rows for WithWrittenItems<'_> {
     fn issuer(&self, token: TokenId) -> Option<UserId> {
         self.rows.issuer(token)
     }
+
+    fn hides_totals(&self, token: TokenId) -> bool {
+        self.rows.hides_totals(token)
+    }
 }
 
 /// Returns the token number at the start of a key.
-pub(crate) fn token_of(key: RowKey) -> TokenId {
+pub fn token_of(key: RowKey) -> TokenId {
     let number = key.0.0.first_chunk::<4>().copied().unwrap_or_default();
     TokenId(u32::from_be_bytes(number))
 }

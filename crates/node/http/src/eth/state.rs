@@ -27,8 +27,8 @@ use std::sync::LazyLock;
 pub(super) static SIMULATIONS: LazyLock<FairSemaphore> =
     LazyLock::new(|| FairSemaphore::per_four_cores(1));
 
-/// The selector of ERC-20's `balanceOf(address)`.
-const BALANCE_OF: [u8; 4] = [0x70, 0xa0, 0x82, 0x31];
+/// The selectors of ERC-20's `balanceOf(address)` and `totalSupply()`.
+const OFFICERS_READS: [[u8; 4]; 2] = [[0x70, 0xa0, 0x82, 0x31], [0x18, 0x16, 0x0d, 0xdd]];
 
 /// The call of `eth_call`. Unlike alloy's type, it refuses the fields that it does not support.
 #[derive(Deserialize)]
@@ -165,7 +165,7 @@ impl Rpc<'_> {
         let (request, id) = call_params(call)?;
         let message = self.message(request)?;
         // Any other call could go on to a token that the client does not read.
-        let is_readable = message.input.starts_with(&BALANCE_OF)
+        let is_readable = OFFICERS_READS.iter().any(|it| message.input.starts_with(it))
             && message.to.is_some_and(|it| self.reads_facade(it));
         let customer = self.customer.clone().filter(|_| !is_readable);
         let simulate = move |state: &State, block| {

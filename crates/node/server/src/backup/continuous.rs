@@ -5,8 +5,8 @@
 //! have no target or may not reach it. The thread only reads the data directory, so a slow target
 //! never delays the node or its restart after a rollback.
 
-use crate::backup::source::Session;
-use crate::backup::{Error, expire};
+use crate::backup::source::{OperatorHome, Session};
+use crate::backup::{Error, expire, purge_names};
 use crate::node::RunningNode;
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use kanjo_api::cluster::NodeRole;
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 
 /// How long a stopping node waits for its last round.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The longest interval between two applications of the retention time.
+/// The longest interval between two deletions of old objects.
 const EXPIRY_INTERVAL_MAX: Duration = Duration::from_secs(3_600);
 
 /// What the thread knows of the running node. It keeps none of the node's state alive.
@@ -65,6 +65,7 @@ impl ContinuousBackup {
         key: BackupKey,
         interval: Duration,
         keep: Option<Duration>,
+        home: Arc<dyn OperatorHome>,
     ) -> Result<Self, Error> {
         let ((messages, inbox), status) = (unbounded(), BackupStatus::default());
         let task = Task {
@@ -73,6 +74,7 @@ impl ContinuousBackup {
             key,
             status: status.clone(),
             keep,
+            home,
             expiry: None,
             session: None,
             earlier_heights: [None; 2],
@@ -115,7 +117,8 @@ struct Task {
     key: BackupKey,
     status: BackupStatus,
     keep: Option<Duration>,
-    /// The thread that last applied the retention time, and its start.
+    home: Arc<dyn OperatorHome>,
+    /// The thread that last deleted old objects, and its start.
     expiry: Option<(JoinHandle<()>, Instant)>,
     session: Option<Session>,
     /// The node's height in the last two rounds, oldest first.
@@ -145,23 +148,27 @@ impl Task {
         }
     }
 
-    /// Applies the retention time if that is due. It can take long, so no round waits for it.
+    /// Deletes old payee names and applies the retention time, if that is due. It can take long, so
+    /// no round waits for it.
     fn start_expiry(&mut self, node: &NodeView) -> Result<(), Error> {
-        let Some(keep) = self.keep else { return Ok(()) };
-        let interval = EXPIRY_INTERVAL_MAX.min(keep / 8);
+        let keep = self.keep;
+        let interval = keep.map_or(EXPIRY_INTERVAL_MAX, |it| EXPIRY_INTERVAL_MAX.min(it / 8));
         if self.expiry.as_ref().is_some_and(|(it, at)| !it.is_finished() || at.elapsed() < interval)
         {
             return Ok(());
         }
         // Members without the backup role wait until twice as much has expired, so they delete
         // blocks only if the member with the role fails to.
-        let step = keep / if node.has_backup_role() { 4 } else { 2 };
+        let steps = if node.has_backup_role() { 4 } else { 2 };
         let (dir, target, key) = (self.dir.clone(), self.target.clone(), self.key.clone());
         let status = self.status.clone();
         let thread = std::thread::Builder::new().name("kanjo-expiry".to_owned()).spawn(move || {
             lower_priority();
-            let failure = expire(&dir, &target, &key, keep, step).err();
-            let failure = failure.map(|error| format!("cannot apply the retention time: {error}"));
+            let expired = keep.and_then(|it| expire(&dir, &target, &key, it, it / steps).err());
+            let purged = purge_names(&dir, &target, &key).err();
+            let failure = expired
+                .map(|error| format!("cannot apply the retention time: {error}"))
+                .or(purged.map(|error| format!("cannot delete erased payee names: {error}")));
             if let Some(failure) = &failure {
                 status.failures.inc();
                 tracing::error!(to = %target, "the backup {failure}");
@@ -184,6 +191,7 @@ impl Task {
         }
         session.history = node.map(|node| node.history.clone()).unwrap_or_default();
         session.has_retention = self.keep.is_some();
+        session.home = Some(self.home.clone());
         session.writer.refresh()?;
         let next_height = session.writer.next_height();
         let height = node.map_or(u64::MAX, |node| node.tip.borrow().height);

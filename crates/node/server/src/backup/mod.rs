@@ -11,6 +11,7 @@
 
 mod base;
 mod continuous;
+mod erasure;
 mod escrow;
 mod expiry;
 mod members;
@@ -18,11 +19,12 @@ mod restore;
 mod source;
 
 pub use continuous::ContinuousBackup;
+pub use erasure::purge_names;
 pub use escrow::escrow_sentinel;
 pub use expiry::expire;
 pub use restore::{Destination, RestoreOptions, RestorePoint, RestoreReport, RestoredNode};
 pub use restore::{VerifyReport, confirm, restore, restore_blocks, verify};
-pub use source::{BackupReport, check_continues, create, newest_block};
+pub use source::{BackupReport, OperatorHome, check_continues, create, newest_block};
 
 use crate::member::MemberError;
 use kanjo_backup::{BackupError, Tip};

@@ -3,7 +3,7 @@
 
 use crate::backup::members::Members;
 use crate::backup::source::complete_height;
-use crate::backup::{Error, base, escrow};
+use crate::backup::{Error, base, erasure, escrow};
 use kanjo_auth::{AuthDir, Credential, Credentials};
 use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
 use kanjo_consensus::entry::Entry;
@@ -14,6 +14,7 @@ use kanjo_node_data::clock::{Clock as _, SystemClock};
 use kanjo_node_data::persist::read_only::{FinalLogs, is_cluster, is_running};
 use kanjo_node_data::persist::snapshot::Snapshot;
 use kanjo_node_data::persist::{data, repair, timelines, watermark};
+use kanjo_node_data::query::payee_names;
 use kanjo_replica::history::mark_expired;
 use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
@@ -142,21 +143,12 @@ pub fn restore(
     };
     let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
     let (mut restored, revocations) = (Vec::new(), revocations(backup, key, &nodes));
+    let erased = erasure::erased_after(backup, tip.height)?;
     for (node, dir) in &placed {
         apply_revocations(dir, &revocations)?;
-        if !is_cluster {
-            // Record the highest known block, so that `restore confirm` refuses a lower height.
-            let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
-            let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
-            watermark::mark_restored(dir, known).map_err(BackupError::io(dir))?;
-        } else if !matches!(options.destination, Destination::Node(..)) {
-            timelines::end_later_than(dir, tip.height, tip.time_ms)
-                .and_then(|()| mark_expired(&RealDisk, dir, ledger.first_height()))
-                .map_err(BackupError::io(dir))?;
-        } else {
-            timelines::forget_later_than(dir, tip.height, tip.time_ms)
-                .map_err(BackupError::io(dir))?;
-        }
+        payee_names::remove(dir, &erased).map_err(BackupError::io(dir))?;
+        mark_history(backup, node, dir, &ledger, options.destination)
+            .map_err(BackupError::io(dir))?;
         let has_sentinel = dir.join("sentinel/vote.key").exists();
         if has_sentinel {
             kanjo_integrity::directory::restore_guard(&dir.join("sentinel"))?;
@@ -190,6 +182,28 @@ pub fn restore(
         missing,
         measurements: ledger.members.measurements().to_vec(),
     })
+}
+
+/// Records in the directory of a restored node which blocks it is known to lack.
+fn mark_history(
+    backup: &Backup,
+    node: &NodeBackup,
+    dir: &Path,
+    ledger: &RestoredLedger,
+    destination: Destination<'_>,
+) -> std::io::Result<()> {
+    let tip = ledger.tip;
+    if !is_cluster(&ledger.genesis) {
+        // Record the highest known block, so that `restore confirm` refuses a lower height.
+        let newest = backup.tip().ok().flatten().map_or(0, |tip| tip.height);
+        let known = newest.max(tip.height).max(node.next_height().saturating_sub(1));
+        watermark::mark_restored(dir, known)
+    } else if matches!(destination, Destination::Node(..)) {
+        timelines::forget_later_than(dir, tip.height, tip.time_ms)
+    } else {
+        timelines::end_later_than(dir, tip.height, tip.time_ms)?;
+        mark_expired(&RealDisk, dir, ledger.first_height())
+    }
 }
 
 /// Hands the backup's blocks up to `height`, or all, to the member in `dir`, which may be running.

@@ -2,7 +2,10 @@
 
 use crate::backup::{Error, base, escrow};
 use crate::member;
-use kanjo_backup::{Backup, BackupError, BackupKey, Ledger, Record, Source, Target, Tip, Writer};
+use kanjo_backup::{
+    Backup, BackupError, BackupKey, FileList, Ledger, OPERATOR_HOME, Record, Source, Target, Tip,
+    Writer,
+};
 use kanjo_node_data::clock::{Clock as _, SystemClock};
 use kanjo_node_data::persist::read_only::{
     FinalLogs, ReadOnlyDisk, holds_block, is_cluster, is_running,
@@ -31,6 +34,15 @@ const DEPTH_MAX: usize = 8;
 /// Timeout of [`newest_block`], so that an unreachable target does not hold up a recovery.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The files of an operator's home directory that belong in a standalone node's backup.
+pub trait OperatorHome: Send + Sync {
+    /// Returns the files for the ledger of `genesis`, by their paths below [`OPERATOR_HOME`].
+    fn files(&self, genesis: &Genesis) -> FileList;
+
+    /// Is told that the backup has `files`.
+    fn stored(&self, files: &FileList);
+}
+
 /// The result of a backup.
 #[derive(Debug, Clone)]
 pub struct BackupReport {
@@ -57,9 +69,10 @@ pub fn create(
     target: &Target,
     key: &BackupKey,
     has_retention: bool,
+    home: Option<Arc<dyn OperatorHome>>,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<BackupReport, Error> {
-    let mut session = Session { has_retention, ..Session::open(dir, target, key)? };
+    let mut session = Session { has_retention, home, ..Session::open(dir, target, key)? };
     session.writer.refresh()?;
     let is_running = is_running(dir);
     if !is_running {
@@ -151,6 +164,7 @@ pub(super) struct Session {
     pub history: Weak<History>,
     /// Whether the operator accepts a backup that lacks the oldest blocks.
     pub has_retention: bool,
+    pub home: Option<Arc<dyn OperatorHome>>,
 }
 
 impl Session {
@@ -180,6 +194,7 @@ impl Session {
             writer,
             history: Weak::new(),
             has_retention: false,
+            home: None,
         })
     }
 
@@ -252,15 +267,26 @@ impl Session {
         // Store the node's files even if it has pruned blocks that the backup needs. After any
         // other error, do not: the node may be on a different history from the backup's.
         if matches!(written, Ok(()) | Err(BackupError::Pruned(_))) {
-            let list = || {
-                let mut files = self.sentinel_files.clone();
-                list_files(&self.dir, "", &mut files)?;
-                files.sort();
-                Ok(files)
-            };
-            self.writer.write_files(&self.dir, &list, SystemClock.read().wall_ms)?;
+            self.write_files()?;
         }
         Ok(written?)
+    }
+
+    fn write_files(&mut self) -> Result<(), BackupError> {
+        // The keys of a cluster's governors must not be with any one member.
+        let home = self.home.as_ref().filter(|_| !is_cluster(&self.genesis));
+        let from_home = home.map(|it| it.files(&self.genesis)).unwrap_or_default();
+        let list = || {
+            let mut names = self.sentinel_files.clone();
+            list_files(&self.dir, "", &mut names)?;
+            let own = names.into_iter().map(|name| (name.clone(), self.dir.join(name)));
+            let others =
+                from_home.iter().map(|(name, it)| (format!("{OPERATOR_HOME}/{name}"), it.clone()));
+            Ok(own.chain(others).collect())
+        };
+        self.writer.write_files(&list, SystemClock.read().wall_ms)?;
+        home.iter().for_each(|home| home.stored(&from_home));
+        Ok(())
     }
 }
 

@@ -354,9 +354,8 @@ impl NodeBuilder {
     fn start_clock_monitor(&mut self) -> Result<(), StartError> {
         let reader = self.reader.clone();
         let health = self.health.clone();
-        let dir = self.config.data.clone();
         self.threads.spawn(Group::Background, "clock", move || {
-            reader.clock.monitor(&dir, || (!health.stopping()).then(|| reader.tip().time_ms));
+            reader.clock.monitor(|| (!health.stopping()).then(|| reader.tip().time_ms));
         })
     }
 

@@ -24,7 +24,7 @@ fn a_node_that_is_restored_from_a_base_proves_old_rows_and_pays_nothing_twice() 
         body.valid_until_ms = now_ms + 60_000;
         let signed = body.sign(&key(0));
         paid.push((client(&node).submit(&signed).unwrap(), signed));
-        backup::create(&dir, &target, &backup_key, true, &mut |_, _| {}).unwrap();
+        backup::create(&dir, &target, &backup_key, true, None, &mut |_, _| {}).unwrap();
         let keep = Duration::from_millis(DAY_MS);
         firsts.push(backup::expire(&dir, &target, &backup_key, keep, Duration::ZERO).unwrap());
     }

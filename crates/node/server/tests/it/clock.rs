@@ -52,7 +52,7 @@ fn a_jump_pays_nothing_early_and_stops_no_payment_even_across_a_restart() {
 }
 
 #[test]
-fn a_confirmed_jump_runs_what_is_due_and_survives_a_restart() {
+fn a_confirmed_jump_runs_what_is_due_and_survives_a_kill() {
     let (ledger, clock, node) = start();
     clock.set_error(2 * HOUR as i64);
     let anonymous = client(&node).confirm_clock(NOON + 2 * HOUR);
@@ -62,8 +62,11 @@ fn a_confirmed_jump_runs_what_is_due_and_survives_a_restart() {
     assert_eq!(error.code(), Some("clock_mismatch"));
     assert_unharmed(&ledger, &node);
     assert_eq!(admin.confirm_clock(NOON + 2 * HOUR).unwrap().alert, None);
+    let file = ledger.data().join("clock");
+    let after_a_kill = std::fs::read(&file).unwrap();
     wait_until("all is paid", || ledger.balances(&client(&node))[2] == GENESIS_BALANCE + 120);
     node.stop().unwrap();
+    std::fs::write(&file, after_a_kill).unwrap();
     let node = ledger.start_with_clock(clock);
     assert_eq!(alert(&node), None);
     money::stop_and_audit(&ledger, node);

@@ -203,7 +203,8 @@ fn a_restore_revives_no_key_although_the_nodes_files_went_back() {
     let (ledger, restore_key) = (TestLedger::new(4), RestoreKey::generate().unwrap());
     let (dir, backup_key) = (ledger.data(), restore_key.backup_key());
     let target = Target::Directory(ledger.dir.path().join("backup"));
-    let back_up = || backup::create(&dir, &target, &backup_key, true, &mut |_, _| {}).unwrap();
+    let back_up =
+        || backup::create(&dir, &target, &backup_key, true, None, &mut |_, _| {}).unwrap();
     let (node, auth) = (ledger.start(), AuthDir::of(&dir));
     let [owner, thief] = ["owner", "thief"].map(|name| create(&admin(&dir), name));
     let old = Credentials::of_server(&auth).unwrap();

@@ -457,3 +457,51 @@ fn each_bank_reads_its_own_leg_of_a_payment_between_them_and_the_payees_reverses
     let position = it.get(&it.officer, "interbank?token=AJPY").json();
     assert_eq!(position["agreements"][0]["other_wallet_owner"], json!(ledger.users[B.bank]));
 }
+
+#[test]
+fn only_its_officers_see_a_banks_totals_change() {
+    let it = Banks::start();
+    let ledger = &it.bank.ledger;
+    let to = ledger.wallets[A.payer];
+    it.run(A.bank, Operation::Issue { token: A.token, to, amount: Amount(50_000) });
+    let customer = it.bank.key("customer", &[Scope::ReadOwn], A.payer);
+    let competitor = it.bank.key("competitor", &[Scope::ReadOwn], B.bank);
+    let (row, (first, last)) =
+        (RowKey::token(A.token).0, (RowKey::token(TokenId(1)).0, RowKey::token(RESERVES).0));
+    let paths = [
+        "tokens/AJPY".to_owned(),
+        "tokens?symbol=AJPY".to_owned(),
+        "proofs/tokens/AJPY".to_owned(),
+        format!("records/tokens/{row}"),
+        format!("records/tokens/{row}/history"),
+        format!("proofs/records/tokens/{row}"),
+        format!("proofs/records/tokens/{row}?version=4"),
+        format!("proofs/ranges?of=tokens.{row}.{row}"),
+    ];
+    let all_tokens = format!("proofs/ranges?of=tokens.{first}.{last}");
+    let look = |key| Vec::from_iter(paths.iter().map(|path| it.get(key, path).text()));
+    let before = [look(&customer), look(&competitor), look(&it.officer)];
+    let paid = it.run(A.payer, pay(ledger, A.token, A.payer, B.payee, 15_321));
+    assert_eq!([look(&customer), look(&competitor)], before[..2]);
+    for (path, (after, before)) in paths.iter().zip(look(&it.officer).iter().zip(&before[2])) {
+        assert_ne!(after, before, "{path}");
+    }
+    assert_eq!([&competitor, &it.staff].map(|key| it.get(key, &all_tokens).status), [403, 200]);
+
+    let [own, staff] = [&customer, &it.staff].map(|key| it.bank.client(Some(key)));
+    let shown = |view: kanjo_api::TokenView| (view.totals_hidden, view.supply.0);
+    assert_eq!(
+        [&own, &staff].map(|it| shown(it.token(A.token).unwrap())),
+        [(true, 0), (false, 34_680)]
+    );
+    assert!(!own.token(RESERVES).unwrap().totals_hidden);
+    let view = own.transaction(paid).unwrap();
+    assert!(!view.rows.iter().any(|row| matches!(row, kanjo_types::Record::Token(_))));
+    let block = it.get(&it.staff, &format!("blocks/{}", it.bank.node.height())).json();
+    assert_eq!(block["header"]["supply"], json!([]));
+
+    // A customer's proof follows the policy.
+    let policy = Box::new(Policy { freezable: false, ..staff.token(A.token).unwrap().policy });
+    it.run(A.bank, action(AdminAction::SetPolicy { token: A.token, policy }, Vec::new()));
+    assert_ne!(it.get(&customer, &paths[2]).text(), before[0][2]);
+}

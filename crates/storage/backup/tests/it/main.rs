@@ -2,7 +2,8 @@
 #![allow(missing_docs, clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
 use kanjo_backup::{
-    Backup, BackupError, Expiry, Key, Ledger, Record, RestoreKey, Source, Target, Tip, Writer,
+    Backup, BackupError, Expiry, FileList, Key, Ledger, Record, RestoreKey, Source, Target, Tip,
+    Writer,
 };
 use kanjo_types::{ChainId, Hash};
 use std::fs;
@@ -48,13 +49,17 @@ impl Fixture {
         Writer::open(&self.target(target), &self.key.backup_key(), &ledger, node, node.as_bytes())
     }
 
+    fn list(&self, names: &[&str]) -> FileList {
+        names.iter().map(|name| (name.to_string(), self.dir.path().join(name))).collect()
+    }
+
     /// Backs up each history in turn, and returns the bytes written.
     fn write(&self, target: &str, chain: u8, steps: &[History]) -> Result<u64, BackupError> {
         let mut writer = self.writer(target, chain, "a")?;
         for history in steps {
             writer.refresh()?;
             writer.write_blocks(history, &mut |_| {})?;
-            writer.write_files(self.dir.path(), &|| Ok(vec!["log".to_owned()]), 0)?;
+            writer.write_files(&|| Ok(self.list(&["log"])), 0)?;
         }
         Ok(writer.bytes_written)
     }
@@ -199,9 +204,9 @@ fn an_interrupted_backup_leaves_the_previous_files_current() {
     fs::write(fixture.dir.path().join("log"), "newer").unwrap();
     // A process that dies while it writes leaves a staged file.
     fs::write(format!("{}#1", fixture.segment("b", 6).display()), "half").unwrap();
-    let unreadable = || Ok(vec!["log".to_owned(), "b".to_owned()]);
+    let unreadable = || Ok(fixture.list(&["log", "b"]));
     let mut writer = fixture.writer("b", 1, "a").unwrap();
-    writer.write_files(fixture.dir.path(), &unreadable, 0).unwrap_err();
+    writer.write_files(&unreadable, 0).unwrap_err();
     assert_eq!(fixture.read().unwrap(), (6, b"a confidential login".to_vec()));
     fixture.write("b", 1, &[History(7, 99)]).unwrap();
     assert_eq!(fixture.read().unwrap(), (7, b"newer".to_vec()));
@@ -210,13 +215,13 @@ fn an_interrupted_backup_leaves_the_previous_files_current() {
 #[test]
 fn deleted_files_of_a_node_are_stored_again() {
     let fixture = Fixture::new();
-    let (dir, list) = (fixture.dir.path(), || Ok(vec!["log".to_owned()]));
+    let (dir, list) = (fixture.dir.path(), || Ok(fixture.list(&["log"])));
     let mut writer = fixture.writer("b", 1, "a").unwrap();
     writer.write_blocks(&STEPS[2], &mut |_| {}).unwrap();
-    writer.write_files(dir, &list, 0).unwrap();
+    writer.write_files(&list, 0).unwrap();
     // The open writer must not publish a manifest of chunks that are gone.
     fs::remove_dir_all(dir.join("b/nodes")).unwrap();
-    assert!(writer.write_files(dir, &list, 0).unwrap_err().to_string().contains("is missing"));
+    assert!(writer.write_files(&list, 0).unwrap_err().to_string().contains("is missing"));
     for _ in 0..2 {
         fixture.write("b", 1, &STEPS).unwrap();
         assert_eq!(fixture.read().unwrap(), (6, b"a confidential login".to_vec()));
@@ -240,7 +245,7 @@ fn a_manifest_cannot_name_a_file_outside_the_data_directory() {
     let fixture = Fixture::new();
     fixture.write("b", 1, &STEPS).unwrap();
     let mut writer = fixture.writer("b", 1, "a").unwrap();
-    writer.write_files(fixture.dir.path(), &|| Ok(vec!["b/../log".to_owned()]), 0).unwrap();
+    writer.write_files(&|| Ok(fixture.list(&["b/../log"])), 0).unwrap();
     fixture.assert_refused("not in the backup format");
 }
 
@@ -251,7 +256,7 @@ fn an_audit_log_is_superseded_only_if_it_was_not_appended_to() {
     let paths_after = |byte: u8, length: usize| -> Vec<String> {
         fs::write(fixture.dir.path().join(log), vec![byte; length]).unwrap();
         let mut writer = fixture.writer("b", 1, "a").unwrap();
-        writer.write_files(fixture.dir.path(), &|| Ok(vec![log.to_owned()]), 0).unwrap();
+        writer.write_files(&|| Ok(fixture.list(&[log])), 0).unwrap();
         let backup = Backup::open(&fixture.target("b"), &fixture.key.backup_key(), None).unwrap();
         let files = backup.files(&backup.nodes().unwrap().remove(0).unwrap(), &fixture.key);
         files.unwrap().iter().map(|(path, _)| path.display().to_string()).collect()
@@ -306,11 +311,43 @@ fn replaced_files_expire_unless_their_content_is_current_again() {
     writer.write_blocks(&History(1, 99), &mut |_| {}).unwrap();
     for (now_ms, content) in (1..).zip(["a", "bb", "ccc", "a"]) {
         fs::write(fixture.dir.path().join("log"), content).unwrap();
-        writer.write_files(fixture.dir.path(), &|| Ok(vec!["log".to_owned()]), now_ms).unwrap();
+        writer.write_files(&|| Ok(fixture.list(&["log"])), now_ms).unwrap();
     }
     for (before_ms, left) in [(2, [4, 3]), (4, [2, 2]), (99, [1, 1])] {
         writer.expire_files(before_ms).unwrap();
         assert_eq!(["manifests", "chunks"].map(|it| fixture.node_objects(it).len()), left);
         assert_eq!(fixture.read().unwrap().1, b"a");
     }
+}
+
+#[test]
+fn a_purge_deletes_only_the_old_versions_of_its_files() {
+    let fixture = Fixture::new();
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_blocks(&History(1, 99), &mut |_| {}).unwrap();
+    for (now_ms, length) in (1..).zip(1..=4) {
+        fs::write(fixture.dir.path().join("log"), "l".repeat(length)).unwrap();
+        fs::write(fixture.dir.path().join("names"), "n".repeat(length)).unwrap();
+        writer.write_files(&|| Ok(fixture.list(&["log", "names"])), now_ms).unwrap();
+    }
+    for (before_ms, left) in [(2, [4, 8]), (3, [4, 7]), (3, [4, 7]), (99, [4, 5])] {
+        writer.purge_files("names", before_ms).unwrap();
+        assert_eq!(["manifests", "chunks"].map(|it| fixture.node_objects(it).len()), left);
+        assert_eq!(fixture.read().unwrap().1, b"llllnnnn");
+    }
+    assert_eq!(fixture.node_objects("purged").len(), 1);
+    writer.expire_files(99).unwrap();
+    assert_eq!(["manifests", "chunks"].map(|it| fixture.node_objects(it).len()), [1, 2]);
+}
+
+#[test]
+fn a_writer_without_the_operators_files_keeps_them() {
+    let fixture = Fixture::new();
+    let mut writer = fixture.writer("b", 1, "a").unwrap();
+    writer.write_blocks(&History(1, 99), &mut |_| {}).unwrap();
+    let key = ("operator-home/key".to_owned(), fixture.dir.path().join("log"));
+    writer.write_files(&|| Ok(FileList::from([key.clone()])), 0).unwrap();
+    writer.write_files(&|| Ok(FileList::new()), 0).unwrap();
+    assert_eq!(fixture.read().unwrap().1, b"a confidential login");
+    assert_eq!(fixture.node_objects("manifests").len(), 1);
 }

@@ -7,6 +7,7 @@ mod app;
 #[path = "../../../../../crates/services/wallets/tests/it/rig/bodies.rs"]
 mod bodies;
 mod commands;
+mod going_live;
 mod processes;
 #[path = "../../../../../crates/services/wallets/tests/it/rig/receiver.rs"]
 mod receiver;

@@ -13,10 +13,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-const DOLLAR: &str = "token create USD --name Dollar --decimals 2 --issuer operator --charter \
+pub(super) const DOLLAR: &str = "token create USD --name Dollar --decimals 2 --issuer operator --charter \
     regulated --fee-bp 50 --fee-to operator";
 
-fn dollars(amount: &str) -> Value {
+pub(super) fn dollars(amount: &str) -> Value {
     with(funding(amount), "token", "USD")
 }
 
@@ -38,7 +38,8 @@ fn a_repeated_set_up_keeps_a_lower_quota_and_the_status_warns_of_the_managers_li
     assert_eq!(repeated["sent"], Value::Null);
     let warnings = each(&kanjo(&dev, "status")["warnings"], "code");
     let expected = ["open_ledger", "sole_officer", "sole_officer", "treasury_pays_fee"];
-    let expected = [&expected[..], &["no_credentials", "no_backup", "quota_near_end"]].concat();
+    let rest = ["no_credentials", "no_backup", "key_not_backed_up", "quota_near_end"];
+    let expected = [expected, rest].concat();
     assert_eq!(warnings, json!(expected));
 
     kanjo(&dev, "token policy set USD --fee-treasury manager");
@@ -48,14 +49,14 @@ fn a_repeated_set_up_keeps_a_lower_quota_and_the_status_warns_of_the_managers_li
     assert!(warnings.as_array().unwrap().contains(&json!("too_few_officers")), "{warnings}");
 }
 
-fn command(dir: &Path, args: &str) -> Command {
+pub(super) fn command(dir: &Path, args: &str) -> Command {
     let mut command = Command::new(program());
     command.current_dir(dir).env("KANJO_HOME", "home").arg("--json").args(args.split(' '));
     command
 }
 
 /// Starts the node of `kanjo.toml`, and returns it with a client of its manager.
-fn serve(dir: &Path, command: Command) -> (RunningProcess, App) {
+pub(super) fn serve(dir: &Path, command: Command) -> (RunningProcess, App) {
     let process = RunningProcess::start(command);
     let key = std::fs::read_to_string(dir.join("bank/wallets/api.key")).unwrap();
     let url = process.announcement["wallets"].as_str().unwrap().into();

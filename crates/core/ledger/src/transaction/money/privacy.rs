@@ -79,6 +79,12 @@ impl Privacy for Transaction<'_> {
         let hiding = self.restriction.filter(|it| self.is_hidden_from(it, owner));
         hiding.inspect(|it| it.withhold()).is_none()
     }
+
+    fn reveal_supply(&self, token: kanjo_types::TokenId) -> bool {
+        let hiding =
+            self.restriction.filter(|_| self.committed().hides_totals(token, self.block()));
+        hiding.inspect(|it| it.withhold()).is_none()
+    }
 }
 
 impl Transaction<'_> {

@@ -161,7 +161,7 @@ public final class Kanjo implements AutoCloseable {
       return known;
     }
     InvalidArgumentException.check(id == (id & 0xffff_ffffL), "a token's number has 32 bits");
-    var record = (TokenRecord) prover.record(RowId.token(id)).value()
+    var record = (TokenRecord) prover.anyVersionOfToken(id)
         .orElseThrow(() -> new ApiException(404, "unknown_token", "there is no token " + id, ""));
     return remember(new Token(id, record.symbol(), record.decimals()));
   }

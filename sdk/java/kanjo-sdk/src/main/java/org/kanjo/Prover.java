@@ -130,12 +130,21 @@ public final class Prover {
     throw new ProofException("wrong_subject", "the row can have a later version");
   }
 
+  /** Proves a token's row at any age, for its symbol and decimals, which never change. */
+  Optional<LedgerRecord> anyVersionOfToken(long id) {
+    return current(RowId.token(id), null).value();
+  }
+
   private Proven<Optional<LedgerRecord>> current(RowId row) {
+    return current(row, maxAge);
+  }
+
+  private Proven<Optional<LedgerRecord>> current(RowId row, Duration maxAge) {
     String path = row.table() == Table.TOKENS
         // This path needs no permission to read records.
         ? "/v1/proofs/tokens/" + Integer.toUnsignedString(ByteBuffer.wrap(row.key().toArray()).getInt())
         : "/v1/proofs/records/" + row.table() + "/" + row.key();
-    return fetch(path, new Subject.Row(row.table(), row.key())).map(proof -> {
+    return fetch(path, new Subject.Row(row.table(), row.key()), maxAge).map(proof -> {
       if (!(proof instanceof StateProof || proof instanceof AbsenceProof)) {
         throw new ProofException("wrong_subject", "the proof is not of one row");
       }
@@ -182,6 +191,10 @@ public final class Prover {
   }
 
   private Proven<Proof> fetch(String path, Subject subject) {
+    return fetch(path, subject, maxAge);
+  }
+
+  private Proven<Proof> fetch(String path, Subject subject, Duration maxAge) {
     ProofFile file = ProofVerifier.parse(transport.get(path));
     // Only a proof of the current state can be stale; the others are at the block of a past event.
     boolean isPast = file.proof() instanceof TransactionProof || file.proof() instanceof VersionProof
