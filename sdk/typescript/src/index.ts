@@ -33,7 +33,7 @@ export { provenPostings } from "./proof/effects.js";
 export type { Fact } from "./proof/facts.js";
 export { chainId, headerHash, subBlockHash, type VerifiedHeader } from "./proof/light-client.js";
 export { addressKey, balanceKey, guardiansKey, idKey, locate, tokenKey } from "./proof/row-key.js";
-export { recordHash } from "./proof/rows.js";
+export { recordHash, spentHash } from "./proof/rows.js";
 export { type Balances, bookedBalance, isBooked, type JournalLine, type VerifiedStatement } from "./proof/statement.js";
 export type { TrustReport } from "./proof/trust.js";
 export { type TrustPolicy, type Verified, verifyProof } from "./proof/verify.js";

@@ -9,7 +9,15 @@ import { formatDuration, shorten } from "@/app/format";
 import { useLanguage } from "@/app/i18n";
 import { Empty, Loaded } from "@/components/states";
 import { Time } from "@/components/values";
-import { type Recovery, useChange, useGuardians, useOwner, useRecoveries } from "./account";
+import {
+  type GuardianChange,
+  type Recovery,
+  useChange,
+  useGuardianChanges,
+  useGuardians,
+  useOwner,
+  useRecoveries,
+} from "./account";
 import { parseUser } from "./links";
 import { FullId, KeyCode, PasskeyButton, Problem, Screen, useT } from "./parts";
 import { Scanner } from "./Scanner";
@@ -86,6 +94,50 @@ function Holders({ users, onRemove }: { users: ledger.UserId[]; onRemove?: (user
   );
 }
 
+function ChangeCard({ change: { id, action, expires_ms } }: { change: GuardianChange }) {
+  const [t, rejection] = [useT(), useChange()];
+  const isOwn = action.user === useOwner().user;
+  return (
+    <Stack component="section" className="card recovery" gap="sm">
+      <h2>{t("guardians.changing")}</h2>
+      <Text size="sm">{t(isOwn ? "guardians.ownChangeHint" : "guardians.changeHint")}</Text>
+      <dl className="terms">
+        <dt>{t("guardians.next")}</dt>
+        <dd>
+          {action.grant.holders.length === 0 && t("guardians.nobody")}
+          {action.grant.holders.map((user) => (
+            <div key={user} className="mono">
+              {shorten(user)}
+            </div>
+          ))}
+        </dd>
+        <dt>{t("guardians.effective")}</dt>
+        <dd>
+          <Time ms={expires_ms} style="dateTime" />
+        </dd>
+      </dl>
+      <Problem error={rejection.error} />
+      <PasskeyButton
+        color="red"
+        variant="light"
+        loading={rejection.isPending}
+        onClick={() => rejection.mutate((it) => it.add({ type: "reject_action", action: id }))}
+      >
+        {t("guardians.veto")}
+      </PasskeyButton>
+    </Stack>
+  );
+}
+
+/** The changes of a user's guardians that are waiting, which the user and each guardian can stop. */
+export function GuardianChanges({ user }: { user: ledger.UserId }) {
+  return (
+    <Loaded query={useGuardianChanges(user)} lines={0}>
+      {(all) => all.map((it) => <ChangeCard key={it.id} change={it} />)}
+    </Loaded>
+  );
+}
+
 export function Guardians() {
   const [t, language, { user }] = [useT(), useLanguage(), useOwner()];
   const [guardians, recoveries] = [useGuardians(user), useRecoveries(user)];
@@ -94,6 +146,7 @@ export function Guardians() {
       <Loaded query={recoveries} lines={0}>
         {(all) => all.map((it) => <RecoveryCard key={it.id} recovery={it} />)}
       </Loaded>
+      <GuardianChanges user={user} />
       <Text>{t("guardians.explanation")}</Text>
       <Loaded query={guardians}>
         {(role) => (

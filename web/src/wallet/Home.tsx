@@ -11,7 +11,16 @@ import { useLedger } from "@/app/queries";
 import { isForged, ProofMark } from "@/components/ProofMark";
 import { Empty } from "@/components/states";
 import { Amount, BalanceAmount, Time } from "@/components/values";
-import { balanceOf, bookedOf, statesOf, useBalanceOrder, useBalances, useOwner, useRecoveries } from "./account";
+import {
+  balanceOf,
+  bookedOf,
+  statesOf,
+  useBalanceOrder,
+  useBalances,
+  useGuardianChanges,
+  useOwner,
+  useRecoveries,
+} from "./account";
 import { Line, useReturns } from "./Line";
 import { Problem, Proven, Screen, useT } from "./parts";
 import { readPayment } from "./storage";
@@ -143,11 +152,12 @@ function Freezes({ token }: { token: ledger.TokenId }) {
 
 function Alerts() {
   const [t, { user }] = [useT(), useOwner()];
-  const recoveries = useRecoveries(user);
+  const [recoveries, changes] = [useRecoveries(user), useGuardianChanges(user)];
+  const isRecovering = !!recoveries.data?.length;
   return (
     <>
-      {!!recoveries.data?.length && (
-        <Alert color="red" icon={<ShieldAlert />} title={t("home.recovery")}>
+      {(isRecovering || !!changes.data?.length) && (
+        <Alert color="red" icon={<ShieldAlert />} title={t(isRecovering ? "home.recovery" : "guardians.changing")}>
           <Button component={Link} to="/wallet/settings/guardians" color="red" size="xs">
             {t("home.review")}
           </Button>

@@ -11,7 +11,7 @@ import { useLedger } from "@/app/queries";
 import { Empty, Loaded } from "@/components/states";
 import { listAll, proveGuardians, type Recovery, useChange, useOwner, useRecoveries, wardOf } from "./account";
 import { Consent, Pairing } from "./Devices";
-import { RecoveryCard } from "./Guardians";
+import { GuardianChanges, RecoveryCard } from "./Guardians";
 import { parseUser } from "./links";
 import { FullId, LinkRow, PasskeyButton, Problem, QrCode, Screen, useT } from "./parts";
 
@@ -120,6 +120,7 @@ function Recoveries({ ward }: { ward: ledger.UserId }) {
           {t("recovery.finished")}
         </Alert>
       )}
+      <GuardianChanges user={ward} />
       <Loaded query={recoveries}>
         {(all) => (
           <>

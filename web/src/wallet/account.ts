@@ -145,7 +145,8 @@ export function useGuardians(user: ledger.UserId) {
 
 export async function proveGuardians(kanjo: Kanjo, user: ledger.UserId, options: { signal: AbortSignal }) {
   const { fact } = await kanjo.proveRow("authorities", guardiansKey(user), options);
-  return fact.kind === "state" && fact.record.table === "authority" ? fact.record : null;
+  const role = fact.kind === "state" && fact.record.table === "authority" ? fact.record : null;
+  return role?.holders.length ? role : null;
 }
 
 /** Returns the user whose guardians a row names. */
@@ -173,21 +174,27 @@ export async function listAll(kanjo: Kanjo, table: ledger.Table, of: ledger.User
 
 export type Recovery = ledger.ActionRecord & { action: { type: "recover" } };
 
-function isOpenRecovery(record: ledger.Record, user: ledger.UserId): record is ledger.Record & Recovery {
-  if (record.table !== "action" || record.action.type !== "recover" || record.action.user !== user) return false;
+export type GuardianChange = ledger.ActionRecord & { action: { type: "set_guardians" } };
+
+function isOpen(record: ledger.Record, type: string, user: ledger.UserId): record is ledger.Record & ledger.ActionRecord {
+  if (record.table !== "action" || record.action.type !== type) return false;
+  if (!("user" in record.action) || record.action.user !== user) return false;
   return typeof record.status === "object" || (record.status === "proposed" && record.expires_ms > Date.now());
 }
 
-/** Returns the open recoveries of a user. Each is proven, but not that there are no others. */
-export function useRecoveries(user: ledger.UserId) {
+/** Returns the open actions of one type on a user. Each is proven, but not that there are no others. */
+function useOpenActions<Action extends Recovery | GuardianChange>(type: Action["action"]["type"], user: ledger.UserId) {
   async function read(kanjo: Kanjo, options: { signal: AbortSignal }) {
-    const recoveries: Recovery[] = [];
+    const actions: ledger.ActionRecord[] = [];
     for (const listed of await listAll(kanjo, "actions", user, options)) {
-      if (!isOpenRecovery(listed, user)) continue;
+      if (!isOpen(listed, type, user)) continue;
       const { fact } = await kanjo.proveRow("actions", idKey(listed.id), options);
-      if (fact.kind === "state" && isOpenRecovery(fact.record, user)) recoveries.push(fact.record);
+      if (fact.kind === "state" && isOpen(fact.record, type, user)) actions.push(fact.record);
     }
-    return recoveries;
+    return actions as Action[];
   }
-  return useLedger(["phone", "recoveries", user], read, { live: true });
+  return useLedger(["phone", type, user], read, { live: true });
 }
+
+export const useRecoveries = (user: ledger.UserId) => useOpenActions<Recovery>("recover", user);
+export const useGuardianChanges = (user: ledger.UserId) => useOpenActions<GuardianChange>("set_guardians", user);

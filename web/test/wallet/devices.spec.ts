@@ -61,10 +61,17 @@ test("two guardians restore an account, unless its owner stops them", async ({ n
   await owner.inspect("appoint");
   await owner.press("Appoint with passkey");
   await owner.see("2 of 2 must agree. You then have 1 min to stop them.");
-  await owner.open("");
 
   await gina.inspect("wards");
   await gina.page.locator("a.row").click();
+  await owner.open("/settings/guardians/appoint");
+  await owner.page.getByRole("button", { name: /^Remove/ }).first().click();
+  await owner.press("Appoint with passkey");
+  await owner.see("The guardians are being changed");
+  await gina.press("Stop this change");
+  await expect(owner.page.locator(".recovery")).toHaveCount(0);
+  await owner.open("");
+
   await gina.press("Start a recovery");
   await fresh.join(gina);
   await gina.consent(fresh, "Propose with passkey");

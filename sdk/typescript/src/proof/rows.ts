@@ -17,6 +17,9 @@ export function ensure(condition: unknown, code: string, problem: string): asser
 
 export const recordHash = (record: Record): Hash => digest("kanjo/record/1", encode(Record, record));
 
+/** Returns how a transaction record names a state that it spends, from protocol version 2. */
+export const spentHash = (state: Hash): Hash => digest("kanjo/spent/1", state);
+
 /** Verifies that a leaf is in the header's state, in the partition of `key`. */
 export function checkLeaf(header: Header, table: Table, key: RowKey, leaf: BlindedLeaf, path: StatePath): void {
   ensure(path.table === table && path.partition === partitionOf(key), "wrong_partition", "a path is of another tree");

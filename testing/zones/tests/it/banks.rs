@@ -74,7 +74,7 @@ fn one_order_of_a_batch_is_refunded_and_reversed_across_banks() {
 fn no_transfer_between_banks_takes_a_zone_wallet() {
     let mut zones = two_banks();
     let (home, bound) = (zones.fz.wallet("ann"), zones.zone_wallet("ann"));
-    zones.ok(Financial, &["ann"], set_bank(home, PLAIN));
+    zones.ok(Financial, &["ann", GOVERNOR], set_bank(home, PLAIN));
     for operation in
         [transfer(YEN, home, bound, 1), transfer(YEN, bound, home, 1), set_bank(bound, PLAIN)]
     {
@@ -86,7 +86,7 @@ fn no_transfer_between_banks_takes_a_zone_wallet() {
 fn an_order_to_a_wallet_outside_the_zone_arrives_at_the_bank_of_that_wallet() {
     let mut zones = two_banks();
     let wallet = zones.fz.wallet("dan");
-    zones.ok(Financial, &["dan"], set_bank(wallet, PLAIN));
+    zones.ok(Financial, &["dan", GOVERNOR], set_bank(wallet, PLAIN));
     let order = zones.order(("ann", Payee::Wallet(wallet)), YEN, (70, FEE), Vec::new());
     assert_eq!(pay(&mut zones, order), Ok);
     assert_eq!([YEN, PLAIN].map(|it| state(&zones.fz, wallet, it).0), [FUNDS, FUNDS + 70]);

@@ -8,7 +8,7 @@ use crate::economy::{
     policy, state, terms, unfreeze, zone,
 };
 use alloy_primitives::{FixedBytes, U256, hex};
-use alloy_sol_types::{Revert, SolCall, SolError as _, SolValue as _, sol};
+use alloy_sol_types::{Revert, SolCall, SolError as _, SolEvent as _, SolValue as _, sol};
 use kanjo_evm_abi::IKanjoToken::{approveCall, transferCall, transferFromCall};
 use kanjo_evm_abi::to_alloy;
 use kanjo_types::contract::{ContractOperation, EvmCall};
@@ -30,6 +30,11 @@ sol! {
     function reclaim(address to);
     function retryPayout(bytes16 id);
     function claimPayout(bytes16 id, uint256 amount);
+
+    interface Erc223 {
+        function transfer(address to, uint256 value, bytes data);
+        event Transfer(address indexed from, address indexed to, uint256 value, bytes data);
+    }
 }
 
 fn address(zones: &Economy, name: &str) -> alloy_primitives::Address {
@@ -196,6 +201,20 @@ fn a_refused_payout_stays_the_payees_and_nobody_retries_it_past_a_freeze() {
         }
         assert_eq!(zones.balances("bob", YEN), [FUNDS, 100, 100]);
     }
+}
+
+#[test]
+fn a_payout_that_the_bank_has_yet_to_pay_logs_no_erc223_transfer() {
+    let zones = &mut zones_with(ContractFeePolicy::Exempt);
+    let (vault, [ann, bob]) = (deploy_proxy(zones), ["ann", "bob"].map(|it| address(zones, it)));
+    let (to, value) = (to_alloy(vault), U256::from(100));
+    ok(zones, "ann", TOKEN, approveCall { spender: to, value });
+    ok(zones, "ann", TOKEN, prepayCall { to, amount: value, maxFee: U256::from(5) });
+    assert_eq!(zones.settle(), ResultCode::Ok);
+    ok(zones, "ann", vault, transferFromCall { from: ann, to, value });
+    let made = ok(zones, "ann", vault, Erc223::transferCall { to: bob, value, data: [1].into() });
+    assert!(made.logs.iter().all(|log| log.topics[0].0 != Erc223::Transfer::SIGNATURE_HASH.0));
+    assert_eq!((zones.settle(), zones.balances("bob", YEN)), (ResultCode::Ok, [FUNDS, 100, 100]));
 }
 
 #[test]

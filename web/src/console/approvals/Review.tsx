@@ -94,6 +94,12 @@ function useTerms({ action, reversed }: Dossier): Item[] {
       return [[t("review.policy"), <Fields value={action.policy} />]];
     case "recover":
       return [target(action), [t("review.newKeys"), <Fields value={action.access} />]];
+    case "set_guardians":
+      return [
+        target(action),
+        [t("review.holders"), <Parties ids={action.grant.holders} />],
+        [t("review.threshold"), action.grant.threshold],
+      ];
     case "audit":
       return [
         [t("review.block"), <Height value={action.height} />],

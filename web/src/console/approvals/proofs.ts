@@ -64,6 +64,7 @@ const ROLES = {
   set_policy: "governor",
   set_role: "governor",
   recover: "guardian",
+  set_guardians: "guardian",
   audit: "auditor",
   close_period: "accountant",
 } as const satisfies Record<ledger.AdminAction["type"], ledger.Role>;
@@ -119,7 +120,7 @@ async function proveGrant(kanjo: Kanjo, scope: Scope, role: ledger.Role, options
 
 export async function proveDeciders(kanjo: Kanjo, action: ledger.AdminAction, options: Options): Promise<Deciders> {
   const role = ROLES[action.type];
-  const scope = action.type === "recover" ? { user: action.user } : { token: action.token };
+  const scope = "user" in action ? { user: action.user } : { token: action.token };
   const grantsOf = (roles: readonly ledger.Role[]) =>
     Promise.all(roles.map((it) => proveGrant(kanjo, scope, it, options)));
   const own = await proveGrant(kanjo, scope, role, options);

@@ -5,7 +5,7 @@
  * proven record, everything reached is therefore proven too.
  */
 
-import { ApiError, type Kanjo, ledger, locate, idKey, recordHash } from "@kanjo/sdk";
+import { ApiError, type Kanjo, ledger, locate, idKey, recordHash, spentHash } from "@kanjo/sdk";
 
 /** A hash in a record, and the way to fetch the record that has it. */
 export interface Link {
@@ -92,14 +92,10 @@ function linksOf(target: Target & { author?: string }): Link[] {
   const account = (field: Link["field"], hash: string, table: string, id: string) =>
     versionLink(field, hash, [table, idKey(id)], {});
   if (record.table === "transaction") {
-    const spent = record.spent.map(({ state }) =>
-      previousLink(
-        "spent",
-        state,
-        rows.find((it) => it.table === "wallet_state" && it.previous === state) ?? record,
-        target,
-      ),
-    );
+    const spent = record.spent.map(({ state }) => {
+      const later = rows.find((it) => it.table === "wallet_state" && [it.previous, spentHash(it.previous)].includes(state));
+      return previousLink("spent", later?.table === "wallet_state" ? later.previous : state, later ?? record, target);
+    });
     return [account("author", record.author_record, "users", author!), ...spent];
   }
   const { previous, transaction } = "links" in record ? record.links : record;

@@ -43,7 +43,11 @@ export function TokensPage() {
             },
             { header: t("columns.name"), cell: (it) => <SafeText>{it.name}</SafeText> },
             { header: t("tokens.issuer"), cell: (it) => <Account id={it.issuer} />, wide: true },
-            { header: t("tokens.supply"), cell: (it) => <Amount units={it.supply_minor} token={it} />, align: "end" },
+            {
+              header: t("tokens.supply"),
+              cell: (it) => (it.totals_hidden ? t("tokens.hidden") : <Amount units={it.supply_minor} token={it} />),
+              align: "end",
+            },
           ]}
           rowKey={(it) => it.id}
           empty={t("tokens.none")}
@@ -53,19 +57,20 @@ export function TokensPage() {
   );
 }
 
-function Supply({ token }: { token: Row<"token"> }) {
+/** If the totals are hidden, the proven ones are those of some earlier block. */
+function Supply({ token, isHidden }: { token: Row<"token">; isHidden: boolean }) {
   const [t, term, { contracts }] = [useT(), useTerm(), useKanjo().genesis.rules];
   return (
     <Stack>
       <div className="transfer">
         <strong>
-          <Amount units={token.issued_minor - token.redeemed_minor} token={token} />
+          {isHidden ? t("tokens.hidden") : <Amount units={token.issued_minor - token.redeemed_minor} token={token} />}
         </strong>
       </div>
       <Facts
         items={[
-          [term("issued"), <Amount units={token.issued_minor} token={token} />],
-          [term("redeemed"), <Amount units={token.redeemed_minor} token={token} />],
+          !isHidden && [term("issued"), <Amount units={token.issued_minor} token={token} />],
+          !isHidden && [term("redeemed"), <Amount units={token.redeemed_minor} token={token} />],
           [t("tokens.issuer"), <Account id={token.issuer} />],
           [term("decimals"), token.decimals],
           [term("number"), token.id],
@@ -220,7 +225,7 @@ export function TokenPage() {
     >
       <Columns min={340}>
         <Proven title={t("tokens.supply")} query={proof}>
-          {(it) => <Supply token={it.token} />}
+          {(it) => <Supply token={it.token} isHidden={!!it.view.totals_hidden} />}
         </Proven>
         {token && (
           <Proven title={t("tokens.policy")} query={proof}>

@@ -400,9 +400,7 @@ fn print_revocation(session: &Session, user: UserId) {
     let name = session.user_label(user);
     say!("Standing authority of {} revoked.", bold(&name));
     say!("  ended     schedules, allowances, table grants, agreements and approvals");
-    say!(
-        "  stay      guardians who have a delay; see: kanjo proof record authorities {name}/guardian"
-    );
+    say!("  stay      guardians with a delay, and their recoveries; veto what is not yours");
     say!(
         "  disputed  open holds; to release one: kanjo hold release HOLD --as {name} --as OPERATOR"
     );

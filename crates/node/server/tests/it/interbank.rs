@@ -51,7 +51,8 @@ fn start(mode: SettlementMode) -> Scene {
         terms(OTHER, EUR, 3),
     ];
     submit_ok(&it.bank.admin, &sign_with(ledger, 0, &[3], operations));
-    it.run(PAYEE, [Operation::SetBank { wallet: ledger.wallets[PAYEE], tokens: vec![OTHER] }]);
+    let named = vec![Operation::SetBank { wallet: ledger.wallets[PAYEE], tokens: vec![OTHER] }];
+    submit_ok(&it.bank.admin, &sign_with(ledger, PAYEE, &[0], named));
     it.after = EventId::end_of_block(it.bank.node.height());
     it
 }

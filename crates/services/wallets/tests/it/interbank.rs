@@ -3,7 +3,7 @@
 use crate::rig::{App, Ledger, Manager, Recorder, User, assert_includes, each, funding, parse};
 use crate::rig::{reversible, start, with};
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
-use kanjo_types::money::{AdminAction, PaymentPart};
+use kanjo_types::money::{AdminAction, PaymentPart, Role};
 use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, Policy, ResultCode, WalletId};
 use serde_json::{Value, json};
@@ -22,9 +22,7 @@ fn agree(ledger: &Ledger, banks: [&str; 2], settlement_token: &str, limit: Amoun
 
 /// Creates a stranger at the bank of a token.
 fn customer_of(ledger: &Ledger, symbol: &str) -> User {
-    let (user, tokens) = (ledger.stranger(), vec![ledger.token(symbol).id]);
-    ledger.submit(&user, [Operation::SetBank { wallet: user.wallet, tokens }]);
-    user
+    ledger.stranger_at(Some(ledger.token(symbol).id))
 }
 
 fn transfer(ledger: &Ledger, from: &User, to: WalletId, symbol: &str, amount: Amount) -> Operation {
@@ -47,7 +45,10 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     agree(&ledger, ["JPY", "BJPY"], "RJPY", Amount(500));
     let bob = json!(customer_of(&ledger, "BJPY").wallet);
     let to = |payee: Value, amount: &str| json!({ "from": "alice", "to": payee, "token": "JPY", "amount": amount });
-    let named = app.post("bank", "", json!({ "wallet": "shop", "tokens": ["BJPY"] })).ok();
+    let name = || app.post("bank", "", json!({ "wallet": "shop", "tokens": ["BJPY"] }));
+    name().is(422, "bank_consent_needed");
+    ledger.set_role("BJPY", Role::Approver, &[manager.user]);
+    let named = name().ok();
     assert_eq!(
         (&named["tokens"], &app.get("customers/shop").ok()["banks"]),
         (&json!(["BJPY"]), &json!(["BJPY"]))
@@ -88,10 +89,10 @@ fn a_payment_to_another_bank_is_one_payment_in_the_customers_token_and_can_be_re
     assert_eq!(app.balance("alice"), "680");
     recorder.assert_repeats_get_the_first_responses();
 
-    // Anyone can issue a token to the treasury, so what it holds names no customer's bank.
+    // Anyone can issue a token to the treasury, so only its first one counts.
     ledger.issue("BJPY", manager.treasury, "1");
     app.post("customers", "", json!({ "external_id": "early" })).ok();
-    assert_eq!(app.get("customers/early").ok()["banks"], json!([]));
+    assert_eq!(app.get("customers/early").ok()["banks"], json!(["JPY"]));
     app.post("bank", "", json!({ "wallet": "treasury", "tokens": ["BJPY"] })).ok();
     app.post("customers", "", json!({ "external_id": "newcomer" })).ok();
     let asked = json!({ "to": "newcomer", "token": "BJPY", "amount": "7" });
@@ -139,6 +140,7 @@ impl Dollars {
             ledger.issue("AUSD", wallet, "1000");
         }
         app.post("top-ups", "", with(funding("1000"), "token", "AUSD")).ok();
+        ledger.set_role("BUSD", Role::Approver, &[manager.user]);
         app.post("bank", "", json!({ "wallet": "shop", "tokens": ["BUSD"] })).ok();
         let shop = parse(&app.get("customers/shop").ok()["wallet"]);
         Self { app, shop, bob, carol, _manager: manager, ledger }

@@ -582,6 +582,15 @@ async fn a_payment_between_banks_is_one_payment_with_an_entry_in_each_token() {
             terms(TokenId(2), GBP, second),
         ],
     );
+    // As an approver of the second bank, Carol gives its consent herself.
+    let grant = Grant { role: Role::Approver, holders: vec![history.users[CAROL]], threshold: 1 };
+    let (action, reason) = (
+        AdminAction::SetRole { token: TokenId(2), grant },
+        Reason { code: "TEST".into(), reference: String::new() },
+    );
+    let request =
+        Box::new(ActionRequest { action, reason, expires_ms: kanjo_client::now_ms() + 60_000 });
+    history.run(ALICE, [Operation::Action { request, evidence: Vec::new() }]);
     history.run(CAROL, [Operation::SetBank { wallet: carol, tokens: vec![TokenId(2)] }]);
     let sql = history.node.connect("bob").await;
     let pay = format!("SELECT kanjo.pay('{bob}', '{carol}', 'GBP', 5)");

@@ -64,21 +64,21 @@ fn fund(world: &mut World, name: &str, token: TokenId) {
 fn payment(world: &mut World, payer: &str, token: TokenId, payee: (&str, TokenId)) -> Operation {
     fund(world, payer, token);
     let [from, to] = [payer, payee.0].map(|name| world.zones.fz.wallet(name));
-    world.zones.ok(Financial, &[payee.0], set_bank(to, payee.1));
+    world.zones.ok(Financial, &[payee.0, GOVERNOR], set_bank(to, payee.1));
     crate::economy::transfer(token, from, to, AMOUNT)
 }
 
 /// Makes a movement in [`YEN`] with Bob at another bank.
 pub fn across(world: &mut World, path: Path) -> Movement {
     let (_, bank) = Leg::Debit.agree(world, PLAIN);
-    world.zones.ok(Financial, &["bob"], set_bank(world.zones.fz.wallet("bob"), bank));
+    world.zones.ok(Financial, &["bob", GOVERNOR], set_bank(world.zones.fz.wallet("bob"), bank));
     Leg::Debit.of(path(world))
 }
 
 /// A hold at another bank for Bob, whose own bank checks him although it gets no money yet.
 pub fn held_for_yen(world: &mut World) -> Movement {
     let (token, bank) = Leg::Credit.agree(world, PLAIN);
-    world.zones.ok(Financial, &["bob"], set_bank(world.zones.fz.wallet("bob"), bank));
+    world.zones.ok(Financial, &["bob", GOVERNOR], set_bank(world.zones.fz.wallet("bob"), bank));
     fund(world, "ann", token);
     let Operation::Reserve(in_yen) = hold(world) else { panic!("no hold") };
     let movement = signed(world, "ann", Operation::Reserve(Reserve { token, ..in_yen }));
@@ -100,7 +100,7 @@ fn paid_to_ann(world: &mut World, leg: Leg) -> Entry {
     let transfer = payment(world, "bob", bob, ("ann", ann));
     let paid = world.zones.ok(Financial, &["bob"], transfer);
     // The probes pay Ann in YEN.
-    world.zones.ok(Financial, &["ann"], set_bank(world.zones.fz.wallet("ann"), YEN));
+    world.zones.ok(Financial, &["ann", GOVERNOR], set_bank(world.zones.fz.wallet("ann"), YEN));
     paid
 }
 

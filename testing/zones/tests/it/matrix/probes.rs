@@ -85,8 +85,12 @@ fn bank_without_agreement() -> Probe {
         let terms =
             InterbankTerms { enabled: true, limit: Amount(AMOUNT), settlement_token, wallet, mode };
         order(world, it, Operation::SetInterbankTerms { token: it.token, other, terms })
-            && submit(&mut world.zones, it.side, &[party.name], set_bank(party.wallet, other))
-                == "ok"
+            && submit(
+                &mut world.zones,
+                it.side,
+                &[party.name, GOVERNOR],
+                set_bank(party.wallet, other),
+            ) == "ok"
     })
 }
 

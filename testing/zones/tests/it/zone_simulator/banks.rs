@@ -76,7 +76,7 @@ impl World {
         let (token, first) = (self.token(), self.rng.usize(..3));
         let (payer, name) = (HOLDERS[first], HOLDERS[(first + 1) % 3]);
         let wallet = self.zones.fz.wallet(name);
-        self.attempt(Financial, &[name], set_bank(wallet, other_bank(token)));
+        self.attempt(Financial, &[name, GOVERNOR], set_bank(wallet, other_bank(token)));
         // A user is paid at the other bank once it has unbound the payer's token.
         let payees = [Payee::Wallet(wallet), Payee::User(self.zones.fz.user(name))];
         let (payee, amounts) = (payees[self.rng.usize(..2)], (self.rng.u128(1..200), FEE));
@@ -90,7 +90,7 @@ impl World {
             0 | 1 => {
                 let payee = self.holder();
                 let [from, to] = [name, payee].map(|it| self.zones.fz.wallet(it));
-                self.attempt(Financial, &[payee], set_bank(to, other_bank(token)));
+                self.attempt(Financial, &[payee, GOVERNOR], set_bank(to, other_bank(token)));
                 let payment = transfer(token, from, to, self.rng.u128(1..300));
                 self.attempt(Financial, &[name], payment);
             }

@@ -54,7 +54,9 @@ impl ScenarioState {
     }
 
     pub fn action_id(&self, text: &str) -> ActionId {
-        let (id, operation) = self.created_by(text, |one| matches!(one, Operation::Action { .. }));
+        let (id, operation) = self.created_by(text, |one| {
+            matches!(one, Operation::Action { .. } | Operation::SetGuardians { .. })
+        });
         ActionId::derive(id, operation, 0)
     }
 

@@ -91,7 +91,9 @@ impl Run {
             // The payments of every other kind then cross banks too.
             Kind::SetBank => {
                 let tokens = Vec::from_iter((from > 0).then_some(token_of(other)));
-                (Operation::SetBank { wallet: self.wallet(to, 0), tokens }, vec![self.user(to)])
+                let banks = (0..BANKS).flat_map(|it| self.holders(token_of(it), Role::Issuer));
+                let signers = std::iter::once(self.user(to)).chain(banks).collect();
+                (Operation::SetBank { wallet: self.wallet(to, 0), tokens }, signers)
             }
             _ => {
                 let (payer, to, reference) =

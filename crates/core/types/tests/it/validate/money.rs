@@ -149,6 +149,15 @@ fn roles() -> Vec<Scenario> {
         ),
         ("a guardian of a token by action", set(one(Guardian)), role("request.action.grant.role")),
         ("guardians", guardians(grant(Guardian, users(3), 2), longest), None),
+        (
+            "a change of guardians as an action",
+            order(AdminAction::SetGuardians {
+                user: UserId([1; 16]),
+                grant: one(Guardian),
+                delay_ms: 0,
+            }),
+            refused(Refusal::SystemOnly, "request.action.type"),
+        ),
         ("guardians without delay", guardians(one(Guardian), 0), None),
         ("delay too long", guardians(one(Guardian), longest + 1), role("delay_ms")),
         ("guardians of another role", guardians(one(Issuer), 0), role("grant.role")),

@@ -210,6 +210,8 @@ fn administration() -> Vec<(&'static str, Record)> {
             erased_ms,
         }))
     };
+    let (grant, delay_ms) = (super::money::grant(Role::Guardian), 604_800_000);
+    let change = kanjo_types::money::AdminAction::SetGuardians { user, grant, delay_ms };
     let mut actions = actions().into_iter().map(|(_, action)| action);
     let mut action = |status| action_record(actions.next().expect("an action"), status);
     vec![
@@ -219,6 +221,7 @@ fn administration() -> Vec<(&'static str, Record)> {
         ("waiting action", action(ActionStatus::Waiting(LATER_MS))),
         ("done action", action(ActionStatus::Done)),
         ("rejected action", action(ActionStatus::Rejected)),
+        ("waiting change of guardians", action_record(change, ActionStatus::Waiting(LATER_MS))),
         ("terms", Record::Terms(Box::new(terms))),
         ("frozen wallet", freeze(FreezeTarget::Wallet(wallet), &[outgoing])),
         ("frozen user", freeze(FreezeTarget::User(user), &[outgoing])),

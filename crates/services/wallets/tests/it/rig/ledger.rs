@@ -174,6 +174,11 @@ impl Ledger {
 
     /// Creates a user who holds its own key and 1,000 JPY.
     pub fn stranger(&self) -> User {
+        self.stranger_at(None)
+    }
+
+    /// Creates a stranger who has a bank on record.
+    pub fn stranger_at(&self, bank: Option<kanjo_types::TokenId>) -> User {
         let (chain, key) = (self.genesis.chain_id(), new_key());
         let access = Access::Single(key.public());
         let id = UserId::derive(chain, &access, 0);
@@ -183,7 +188,8 @@ impl Ledger {
             Operation::CreateWallet { owner: id, number: 0 },
             Operation::Issue { token: self.token("JPY").id, to: wallet, amount: Amount(1_000) },
         ];
-        self.submit(&self.operator, operations);
+        let named = bank.map(|bank| Operation::SetBank { wallet, tokens: vec![bank] });
+        self.submit(&self.operator, operations.into_iter().chain(named));
         User { id, wallet, key }
     }
 
