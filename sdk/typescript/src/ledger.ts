@@ -242,6 +242,8 @@ export const ResultCodeMessages = {
   already_captured: "The hold was already captured, and that payment stands.",
   dated_interbank: "A payment to a customer of another bank cannot have a value date.",
   not_prefundable: "Prefunding needs the mode netting, and a settlement token that cannot be seized.",
+  bank_consent_needed: "A wallet's new bank must agree, and so must the bank that it has on record. An issuer or approver of each token must sign too.",
+  recovery_waiting: "The guardians have approved a recovery, so they cannot be changed. Veto it first, or have them sign the change.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -505,7 +507,8 @@ export type AdminAction =
   | { type: "reinstate"; token: TokenId; payments: PaymentPart[]; value_date?: Date | null; overdraw?: WalletId[] }
   | { type: "close_period"; token: TokenId; through: Date; height: number; trial_balance: Hash; lines: ClosingLine[] }
   | { type: "cancel_claim"; token: TokenId; claim: ClaimId }
-  | { type: "book"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; value_date?: Date | null };
+  | { type: "book"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; value_date?: Date | null }
+  | { type: "set_guardians"; user: UserId; grant: Grant; delay_ms: number };
 export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["issue", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount })],
   ["redeem", c.strict({ token: TokenId, from: WalletId, amount_minor: Amount })],
@@ -521,7 +524,8 @@ export const AdminAction: c.Codec<AdminAction> = c.tagged("type",
   ["reinstate", c.strict({ token: TokenId, payments: c.list(PaymentPart), value_date: c.option(Date), overdraw: c.or(c.list(WalletId), []) })],
   ["close_period", c.strict({ token: TokenId, through: Date, height: c.u64, trial_balance: Hash, lines: c.list(ClosingLine) })],
   ["cancel_claim", c.strict({ token: TokenId, claim: ClaimId })],
-  ["book", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, value_date: c.option(Date) })]);
+  ["book", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, value_date: c.option(Date) })],
+  ["set_guardians", c.strict({ user: UserId, grant: Grant, delay_ms: c.u64 })]);
 
 /** The justification of an administrative action. */
 export type Reason = { code: string; reference?: string };
@@ -1541,7 +1545,7 @@ export const InterbankFlow: c.Codec<InterbankFlow> = c.struct({ total_minor: Amo
 export type InterbankRecord = { token: TokenId; other: TokenId; links: Links; terms: InterbankTerms; signers: UserId[]; revocations: number; sent: InterbankFlow; received: InterbankFlow; prefunded_minor: Amount };
 export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: TokenId, other: TokenId, links: Links, terms: InterbankTerms, signers: c.list(UserId), revocations: c.u64, sent: InterbankFlow, received: InterbankFlow, prefunded_minor: Amount });
 
-/** The bank that a wallet's owner has named. */
+/** The bank that is on record for a wallet. */
 export type WalletBankRecord = { wallet: WalletId; links: Links; tokens: TokenId[] };
 export const WalletBankRecord: c.Codec<WalletBankRecord> = c.struct({ wallet: WalletId, links: Links, tokens: c.list(TokenId) });
 
@@ -2048,6 +2052,8 @@ export type TokenView = {
   supply_minor: Amount;
   /** The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap. */
   credit_minor: Amount;
+  /** If true, the four amounts above are zero, because this client may not read them. Those of a bank's deposit token need the scope `read-all`, or a role of the token. */
+  totals_hidden: boolean;
   /** The policy currently in force. */
   policy: Policy;
   /** The policy that the token was created with. No later policy may be stricter for holders. */
@@ -2059,7 +2065,7 @@ export type TokenView = {
   /** The freeze of the whole token that ends last, if any is in force. */
   frozen: Freeze | null;
 };
-export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued_minor: Amount, redeemed_minor: Amount, supply_minor: Amount, credit_minor: c.or(Amount, "0"), policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), charter: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
+export const TokenView: c.Codec<TokenView> = c.struct({ id: TokenId, symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, issued_minor: Amount, redeemed_minor: Amount, supply_minor: Amount, credit_minor: c.or(Amount, "0"), totals_hidden: c.or(c.bool, false), policy: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), charter: c.or(Policy, {"allow_list":false,"amendments":"limits","classes":[],"credit":false,"fee":null,"floors":false,"freezable":false,"limits_per_user":false,"max_interest_ppm":null,"notice_ms":0,"reversal":null,"seizable":false,"supply_cap_minor":null}), scheduled_policy: c.option(ScheduledPolicy), authorities: c.or(c.list(AuthorityView), []), frozen: c.option(Freeze) });
 
 /** A record version with its hash and its location in the ledger. */
 export type RecordView = {
@@ -2284,7 +2290,7 @@ export type WalletView = {
   label: LabelView | null;
   /** Whether the wallet is closed. */
   closed: boolean;
-  /** The deposit tokens in which the wallet is paid: those that its owner has named, or else those that it has held. A payment in another bank's token arrives in one of these. */
+  /** The deposit tokens in which the wallet is paid: those on record, or else the first that it got, or else those of its owner or sponsor. A payment in another bank's token arrives in one of these. */
   banks: TokenId[];
   /** Balances, in ascending order of token id. A response has at most `PAGE_MAX`. */
   balances: BalanceView[];
@@ -2995,6 +3001,8 @@ export type AgreementView = {
   terms: InterbankTerms;
   /** The other bank's terms; null if it has set none. */
   other_terms: InterbankTerms | null;
+  /** The owner of the other bank's settlement wallet, who has signed those terms. */
+  other_wallet_owner: UserId | null;
   /** What this bank has on hold for the other, and may owe it beyond the other's limit. */
   prefunded_minor: Amount;
   /** What the other bank has on hold for this one. */
@@ -3006,7 +3014,7 @@ export type AgreementView = {
   /** What the other bank owes this one, net; negative if this one is the debtor. */
   unsettled_minor: SignedAmount;
 };
-export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), prefunded_minor: Amount, other_prefunded_minor: Amount, sent: InterbankFlow, received: InterbankFlow, unsettled_minor: SignedAmount });
+export const AgreementView: c.Codec<AgreementView> = c.struct({ other: TokenId, other_symbol: c.string, is_active: c.bool, terms: InterbankTerms, other_terms: c.option(InterbankTerms), other_wallet_owner: c.option(UserId), prefunded_minor: Amount, other_prefunded_minor: Amount, sent: InterbankFlow, received: InterbankFlow, unsettled_minor: SignedAmount });
 
 /** The agreements of one bank, and their share of its token's supply. */
 export type InterbankPosition = {
@@ -3026,8 +3034,8 @@ export type InterbankPosition = {
 export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply_minor: Amount, net_position_minor: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
-export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
-export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["payment.reinstated", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["claim.cancelled", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
+export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.guardians_change_requested" | "user.guardians_change_rejected" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["payment.reinstated", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["claim.cancelled", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.guardians_change_requested", null], ["user.guardians_change_rejected", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
 
 /** The payment that an event is about. In a refund or reversal, it is the original payment. */
 export type EventPayment = {

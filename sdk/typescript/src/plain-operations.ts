@@ -514,7 +514,7 @@ export abstract class PlainBuilder extends Steps {
     } }));
   }
 
-  /** Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs. */
+  /** Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs. */
   revokeAuthority({ user, ...rest }: args.RevokeAuthority): this {
     return this.strict(rest, async () => withExactUnits({
       type: "revoke_authority",
@@ -895,7 +895,7 @@ export abstract class PlainShortcuts {
     return this.transaction({ idempotencyKey, signal }).bridgeClaim(rest).submit();
   }
 
-  /** Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs. */
+  /** Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs. */
   revokeAuthority({ idempotencyKey, signal, ...rest }: args.Submit<args.RevokeAuthority>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).revokeAuthority(rest).submit();
   }

@@ -71,7 +71,8 @@ fn back_up_and_restore(harness: &Harness, dir: &Path) -> String {
     run("backup --data ledger --to backup --key keys/backup.key");
     std::fs::rename(dir.join("ledger"), dir.join("original")).expect("renamed");
     run("restore --from backup --key keys/restore.key --data ledger");
-    // The custodial keys of a development ledger are not in a backup.
+    // The keys of a development ledger have no passphrase, so the backup has only their names.
+    std::fs::remove_dir_all(&harness.home).expect("removed");
     std::fs::rename(dir.join("original/home"), &harness.home).expect("renamed");
     run("restore confirm --data ledger --accept-data-loss");
     run("access check --data ledger")

@@ -371,9 +371,7 @@ pub fn named_connection(home: &Home, text: &str) -> CliResult<Option<Connection>
         return Ok(None);
     }
     let mut connections = home.connections()?;
-    let mut named = connections.remove(text);
-    named.iter_mut().for_each(|named| named.files.secrets = Some(home.secrets()));
-    named.map(Some).ok_or_else(|| {
+    connections.remove(text).map(Some).ok_or_else(|| {
         let names: Vec<&str> = connections.keys().map(String::as_str).collect();
         let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let home = home.directory().display();

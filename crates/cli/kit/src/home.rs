@@ -153,7 +153,10 @@ impl Home {
     /// Loads the named connections.
     pub fn connections(&self) -> CliResult<BTreeMap<String, Connection>> {
         let hint = "remove the file, and name the ledgers again with 'kanjo zone connect'";
-        load_or_default(&self.directory.join(CONNECTIONS_FILE), hint)
+        let mut all: BTreeMap<String, Connection> =
+            load_or_default(&self.directory.join(CONNECTIONS_FILE), hint)?;
+        all.values_mut().for_each(|it| it.files.secrets = Some(self.secrets()));
+        Ok(all)
     }
 
     /// Names the wallets that a binding opens for the user `owner`, who is called `name`: the zone

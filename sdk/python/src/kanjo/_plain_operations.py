@@ -1123,7 +1123,7 @@ class PlainOperations(Operations[R]):
         user: t.UserId,
         **options: Unpack[Options],
     ) -> R:
-        """Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs.
+        """Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs.
 
         Args:
             user: The user.

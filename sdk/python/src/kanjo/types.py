@@ -14,7 +14,7 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable", "bank_consent_needed", "recovery_waiting"]  # Result of a recorded transaction.
 
 Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance", "too_few_voters"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
@@ -381,7 +381,14 @@ class AdminActionBook:
     amount_minor: Amount  # The amount.
     value_date: Date | None = None  # The date for which it counts in the books. If absent, the day on which it is executed.
 
-AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReinstate | AdminActionClosePeriod | AdminActionCancelClaim | AdminActionBook  # An administrative action, which requires a role.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AdminActionSetGuardians:
+    "Replaces a user's guardians after their delay, in which each of them can veto. Only the operation `set_guardians` starts it."
+    user: UserId  # The user.
+    grant: Grant  # The new guardians. There are none if the user removes them.
+    delay_ms: int  # Their delay, in milliseconds.
+
+AdminAction: TypeAlias = AdminActionIssue | AdminActionRedeem | AdminActionFreeze | AdminActionUnfreeze | AdminActionSetTerms | AdminActionReverse | AdminActionSetPolicy | AdminActionSetRole | AdminActionRecover | AdminActionAudit | AdminActionSeize | AdminActionReinstate | AdminActionClosePeriod | AdminActionCancelClaim | AdminActionBook | AdminActionSetGuardians  # An administrative action, which requires a role.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Reason:
@@ -433,15 +440,15 @@ class Header:
     state_root: Hash  # State root over all tables and partitions after the block.
     history_root: Hash  # RFC 6962 root over the hashes of all earlier headers, heights 0 … height − 1.
     membership_hash: Hash  # Hash of the membership that certifies the next block. It lets a light client start from this header instead of the genesis.
-    fees: List[TokenAmount]  # Fees collected in the block.
-    supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id.
+    fees: List[TokenAmount]  # Fees collected in the block. From protocol version 2, it omits banks' deposit tokens.
+    supply: List[SupplyChange]  # The token supplies that the block changed, in ascending order of token id. From protocol version 2, it omits banks' deposit tokens.
     sub_blocks: List[SubBlock]  # The blocks of the sub-chains in order of their partitions; none unless the chain is split.
 TransactionId: TypeAlias = Hash  # The digest of a transaction's body, which its author signs.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class SpentState:
     "Hash links to a wallet state that a transaction spends and to the transaction that created that state."
-    state: Hash  # Hash of the spent state.
+    state: Hash  # Hash of the spent state. From protocol version 2, the `kanjo/spent/1` digest of that hash.
     transaction: Hash  # Hash of the record of the transaction that created the state.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1688,8 +1695,8 @@ class OperationEraseAttribute:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetGuardians:
-    "Appoints the guardians who can replace the author's keys."
-    grant: Grant  # The holders and threshold of the role `money::Role::Guardian`.
+    "Appoints the guardians who can replace the author's keys. If it has guardians already, the change waits for their delay, and each of them can veto it, unless enough of them sign."
+    grant: Grant  # The holders and threshold of the role `money::Role::Guardian`. Without holders, it removes the guardians.
     delay_ms: int  # Length of the user's veto period, in milliseconds.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -1935,7 +1942,7 @@ class OperationBridge:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationRevokeAuthority:
-    "Ends all standing authority that a user has given so far: its schedules, allowances, guardians, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs."
+    "Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs."
     user: UserId  # The user.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -2051,7 +2058,7 @@ class OperationSetInterbankTerms:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class OperationSetBank:
-    "Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction opens the wallet."
+    "Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction opens the wallet, and by an issuer or approver of each bank that it joins or has on record."
     wallet: WalletId  # The wallet.
     tokens: List[TokenId]  # The bank's token, or one for each currency; at most `interbank::BANKS_MAX`. With none, the wallet's bank is again the one whose token it has held.
 
@@ -3034,7 +3041,7 @@ class InterbankRecord:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class WalletBankRecord:
-    "The bank that a wallet's owner has named."
+    "The bank that is on record for a wallet."
     wallet: WalletId  # The wallet.
     links: Links  # Version and hash links.
     tokens: List[TokenId]  # The deposit tokens in which the wallet is paid, in order of preference. It is empty if the owner has withdrawn the name.
@@ -3552,6 +3559,7 @@ class TokenView:
     redeemed_minor: Amount  # Total ever redeemed, in the smallest unit.
     supply_minor: Amount  # Amount in circulation: issued − redeemed, which equals the sum of all balances and holds minus overdrafts.
     credit_minor: Amount = 0  # The credit outstanding: for each wallet, the greater of its credit limit and its overdraft. It counts towards the supply cap.
+    totals_hidden: bool = False  # If true, the four amounts above are zero, because this client may not read them. Those of a bank's deposit token need the scope `read-all`, or a role of the token.
     policy: Policy = dataclasses.field(default_factory=Policy)  # The policy currently in force.
     charter: Policy = dataclasses.field(default_factory=Policy)  # The policy that the token was created with. No later policy may be stricter for holders.
     scheduled_policy: ScheduledPolicy | None = None  # A policy that has been announced but is not in force yet.
@@ -3693,7 +3701,7 @@ class WalletView:
     record: Hash  # Hash of the wallet's record.
     label: LabelView | None = None  # The wallet's label, if any.
     closed: bool  # Whether the wallet is closed.
-    banks: List[TokenId]  # The deposit tokens in which the wallet is paid: those that its owner has named, or else those that it has held. A payment in another bank's token arrives in one of these.
+    banks: List[TokenId]  # The deposit tokens in which the wallet is paid: those on record, or else the first that it got, or else those of its owner or sponsor. A payment in another bank's token arrives in one of these.
     balances: List[BalanceView]  # Balances, in ascending order of token id. A response has at most `PAGE_MAX`.
     next_token: TokenId | None = None  # If the wallet has further balances, pass this as `from_token` to get them.
     height: int  # The response reflects at least this block height.
@@ -4098,6 +4106,7 @@ class AgreementView:
     is_active: bool  # Whether payments can pass: both banks have enabled terms that fit together, neither has revoked its authority since, and they can settle. They cannot while a settlement wallet is closed, their confidential netting is wound down, or the token that they net in has a fee or limits.
     terms: InterbankTerms  # This bank's terms.
     other_terms: InterbankTerms | None = None  # The other bank's terms; null if it has set none.
+    other_wallet_owner: UserId | None = None  # The owner of the other bank's settlement wallet, who has signed those terms.
     prefunded_minor: Amount  # What this bank has on hold for the other, and may owe it beyond the other's limit.
     other_prefunded_minor: Amount  # What the other bank has on hold for this one.
     sent: InterbankFlow  # The payments to the other bank's customers.
@@ -4114,7 +4123,7 @@ class InterbankPosition:
     net_position_minor: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
     agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
-EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.guardians_change_requested", "user.guardians_change_rejected", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPayment:

@@ -113,7 +113,12 @@ impl<'a> Comparison<'a> {
             return self.report(&place, "missing");
         }
         let accepted = credentials(server, offered);
-        if !credentials(client, used).iter().all(|it| accepted.iter().any(|of| of.is_subset(it))) {
+        // The scope `read-all` includes `read-own`.
+        let is_accepted = |held: &BTreeSet<String>| {
+            let implied = held.iter().map(|it| it.replace("read-all", "read-own")).collect();
+            accepted.iter().any(|needed| needed.is_subset(&(held | &implied)))
+        };
+        if !credentials(client, used).iter().all(is_accepted) {
             self.report(&place, "needs other credentials");
         }
         let [sent, known] = [client, server].map(|it| parameters(it, path, method));
@@ -225,7 +230,9 @@ impl<'a> Comparison<'a> {
             let mut alike = all.iter().filter(|it| it.kind == offered.kind);
             alike.any(|it| it.values.as_ref().is_none_or(|values| values.contains(&value)))
         };
-        for value in used.values.iter().flatten().filter(|value| !has(value)) {
+        // A server of the release need not send a value that was added later.
+        let may_lack = self.program == Program::Server && message == Message::Response;
+        for value in used.values.iter().flatten().filter(|value| !may_lack && !has(value)) {
             self.report(&place, &format!("no {value}"));
         }
         if message == Message::Request && used.values.is_none() && offered.values.is_some() {

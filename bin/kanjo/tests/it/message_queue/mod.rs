@@ -57,6 +57,8 @@ impl<B: TestBroker> Rig<B> {
         );
         let mut harness = Harness::new(dir.path());
         harness.init(&program(), &NAMES);
+        let key = harness.dir.join("auth/operator.key");
+        let settings = format!("{settings}broker-api-key-file = {key:?}\n");
         let members = NAMES.map(|name| {
             let mut member = TestMember::open(&harness.dir.join(name));
             let file = member.dir().join("kanjo.toml");

@@ -14,7 +14,7 @@ use kanjo_cli_kit::say;
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus};
 use kanjo_types::record::{Record, RowKey, Table as LedgerTable};
-use kanjo_types::{ActionId, Hash, Operation, UserId};
+use kanjo_types::{ActionId, Hash, Operation};
 use serde_json::json;
 
 /// Administrative actions.

@@ -11,6 +11,7 @@ use kanjo_api::health::Problem;
 use kanjo_api::{AuthorityView, QuotasView, TokenView};
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::home::{AddressBook, Home};
+use kanjo_cli_kit::submit::access_of;
 use kanjo_client::{Client, Optional as _, now_ms};
 use kanjo_types::money::Role;
 use kanjo_types::quota::Resource;
@@ -174,7 +175,7 @@ fn unsaved_keys(client: &Client, home: &Home, genesis: &Genesis, tokens: &[Token
     let users: BTreeSet<UserId> = operators.chain(officers.copied()).collect();
     let mut in_use = Vec::new();
     for user in users.into_iter().take(CHECKED_MAX).filter(|_| !keys.is_empty()) {
-        in_use.extend_from_slice(client.user(user)?.access.keys());
+        in_use.extend_from_slice(access_of(client, user)?.keys());
     }
     let names = keys.iter().filter(|key| in_use.contains(&key.public())).map(|key| key.name());
     let names = Vec::from_iter(names);

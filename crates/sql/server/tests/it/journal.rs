@@ -12,7 +12,7 @@ use kanjo_types::interbank::{InterbankTerms, SettlementMode};
 use kanjo_types::journal::Side;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{
-    ActionRequest, AdminAction, Leg, OnInsufficientFunds, Reason, ReversalEvidence,
+    ActionRequest, AdminAction, Grant, Leg, OnInsufficientFunds, Reason, ReversalEvidence, Role,
 };
 use kanjo_types::policy::{ClawbackPolicy, Fee, Policy, ReversalRule};
 use kanjo_types::record::{RowKey, Table};

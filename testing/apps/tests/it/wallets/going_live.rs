@@ -31,7 +31,7 @@ impl Machine {
         it.operate(DOLLAR);
         for officer in ["ann", "ben"] {
             it.operate(&format!("key new {officer}"));
-            it.operate(&format!("user create {officer} --key {officer}"));
+            it.operate(&format!("user create {officer} --key {officer} --sponsor operator"));
         }
         it.app.post("customers", "", json!({ "external_id": "alice", "payee_name": "Alice" })).ok();
         it
@@ -65,12 +65,12 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
     let expected = ["manager_issues", "sole_officer", "treasury_pays_fee", "quota_near_end"];
     assert_eq!(each(&warnings, "code"), json!(expected));
 
-    let is_done = AtomicBool::new(false);
+    let (app, is_done) = (&it.app, AtomicBool::new(false));
     let traffic = || {
         let mut failures = Vec::new();
         while !is_done.load(Ordering::Relaxed) {
             for path in ["top-ups", "withdrawals"] {
-                let reply = it.app.post(path, "", dollars("1.00"));
+                let reply = app.post(path, "", dollars("1.00"));
                 failures.extend((reply.status != 200).then(|| reply.json()["code"].take()));
             }
         }
@@ -93,7 +93,7 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
     };
     let failures = std::thread::scope(|scope| {
         let traffic = scope.spawn(traffic);
-        let followed = scope.spawn(follow).join();
+        let followed = std::panic::catch_unwind(std::panic::AssertUnwindSafe(follow));
         is_done.store(true, Ordering::Relaxed);
         followed.unwrap();
         traffic.join().unwrap()
@@ -115,7 +115,7 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
 fn the_backup_brings_back_the_keys_of_a_lost_machine_but_no_erased_name() {
     let it = Machine::start();
     it.operate("key new plain --no-passphrase");
-    it.operate("user create plain --key plain");
+    it.operate("user create plain --key plain --sponsor operator");
     it.operate("token role set USD issuer=ann,ben:2");
     it.operate("token role set USD auditor=plain");
     it.app.post("customers", "", json!({ "external_id": "bob", "payee_name": "Bob" })).ok();

@@ -83,9 +83,8 @@ fn one_machine_serves_customers_from_one_command_and_its_backup_brings_them_back
         serde_json::from_str(&output(&mut with_passphrase(&args))).unwrap()
     };
     assert_eq!(operate("status")["warnings"], json!([]));
-    assert!(
-        refusal(&mut command(dir, &format!("status --node {api}"))).contains("unauthenticated")
-    );
+    let stranger = format!("status --node {api} --home elsewhere");
+    assert!(refusal(&mut command(dir, &stranger)).contains("unauthenticated"));
     operate(DOLLAR);
     operate("token issue USD manager 200");
     app.post("customers", "", json!({ "external_id": "alice", "payee_name": "Alice" })).ok();

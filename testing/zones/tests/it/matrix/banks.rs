@@ -121,6 +121,10 @@ fn bind_both(world: &mut World, leg: Leg) -> (TokenId, TokenId) {
     zones.ok(Financial, &[GOVERNOR], zones.allow(PLAIN, true));
     zones.ok(Business, &[GOVERNOR], zones.mirror_token(PLAIN, "PLAIN", 0, 100));
     let name = if leg == Leg::Debit { "bob" } else { "ann" };
+    if leg == Leg::Debit {
+        // Otherwise a freeze by his own bank would stop what he asks for in another's token.
+        zones.ok(Financial, &[name, GOVERNOR], set_bank(zones.fz.wallet(name), PLAIN));
+    }
     zones.ok(Financial, &[name], zones.bind(name, PLAIN));
     zones.ok(Financial, &[name], zones.unbind(name, YEN));
     leg.agree(world, PLAIN)

@@ -80,7 +80,7 @@ impl ScenarioState {
             }
             ["rejects", action] => Operation::RejectAction { action: self.action_id(action) },
             ["finishes", action] => Operation::FinishAction { action: self.action_id(action) },
-            ["removes", "guardians"] => {
+            ["dismisses", "guardians"] => {
                 Operation::SetGuardians { grant: Grant::no_guardians(), delay_ms: 0 }
             }
             ["names", "guardians", ..] => {

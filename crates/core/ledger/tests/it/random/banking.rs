@@ -46,10 +46,10 @@ impl Run {
         (1..=TOKENS.into()).map(open).chain([2, 3, 5].map(loans)).chain(terms).collect()
     }
 
-    /// The first bank settles at once, and the others net.
+    /// The first two banks settle with each other at once, and all other pairs net.
     fn terms(&self, (bank, other): (u8, u8), limit: u128, enabled: bool) -> Operation {
         let mode =
-            if bank.min(other) == 0 { SettlementMode::Immediate } else { SettlementMode::Netting };
+            if bank.max(other) == 1 { SettlementMode::Immediate } else { SettlementMode::Netting };
         let (limit, wallet) = (Amount(limit), self.wallet(bank, 0));
         let terms = InterbankTerms { enabled, limit, settlement_token: RESERVES, wallet, mode };
         Operation::SetInterbankTerms { token: token_of(bank), other: token_of(other), terms }
@@ -70,9 +70,6 @@ impl Run {
                 (Operation::PrefundInterbank { token, other, amount }, vec![self.user(bank)])
             }
             Kind::NetBanks => {
-                // The first bank has nothing to net.
-                let bank = bank.max(1);
-                let token = token_of(bank);
                 let round = Operation::NetInterbank { token, settlement_token: RESERVES };
                 (round, vec![self.user(bank)])
             }

@@ -423,7 +423,7 @@ proptest! {
     #[test]
     fn a_body_is_valid_exactly_when_all_its_operations_are(body in common::body()) {
         let mut body = body;
-        (body.version, body.idempotency_key) = (1, None);
+        (body.version, body.idempotency_key) = (TransactionBody::version_for(&body.operations), None);
         // The label of a payment and a value date are valid only together with a payment.
         let mut labels = body.operations.iter().filter_map(Operation::as_label);
         prop_assume!(!labels.any(|(target, _)| matches!(target, kanjo_types::label::LabelTarget::Operation(_))));
