@@ -3261,6 +3261,8 @@ export type Event = {
   wallet: EventWallet | null;
   /** The user, in `user.*`; the author, with a `hold_change`. */
   user: UserId | null;
+  /** What a veto names, in `user.recovery_*` and `user.guardians_change_*`. */
+  action: ActionId | null;
   /** The freeze, in `*.frozen` and `*.unfrozen`. */
   freeze: EventFreeze | null;
   /** The reason that was given for a freeze or a suspension, or for ending one. Only officers get it. */
@@ -3274,7 +3276,7 @@ export type Event = {
   /** Whether the next event is of the same transaction. */
   continued: boolean;
 };
-export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), freeze: c.option(EventFreeze), justification: c.option(Reason), close: c.option(EventClose), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), action: c.option(ActionId), freeze: c.option(EventFreeze), justification: c.option(Reason), close: c.option(EventClose), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
 
 /** A page of events, oldest first. */
 export type EventPage = {

@@ -176,7 +176,11 @@ export type Recovery = ledger.ActionRecord & { action: { type: "recover" } };
 
 export type GuardianChange = ledger.ActionRecord & { action: { type: "set_guardians" } };
 
-function isOpen(record: ledger.Record, type: string, user: ledger.UserId): record is ledger.Record & ledger.ActionRecord {
+function isOpen(
+  record: ledger.Record,
+  type: string,
+  user: ledger.UserId,
+): record is ledger.Record & ledger.ActionRecord {
   if (record.table !== "action" || record.action.type !== type) return false;
   if (!("user" in record.action) || record.action.user !== user) return false;
   return typeof record.status === "object" || (record.status === "proposed" && record.expires_ms > Date.now());

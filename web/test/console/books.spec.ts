@@ -144,7 +144,11 @@ test("a bank sets its terms, runs a round, and reverses a payment from another b
 
   await bank.issue({ to: bob.wallet, amount: "3000", token: "BJPY" });
   await operator.issue({ to: bank.wallet, amount: "2000", token: "JPY" });
-  await alice.transaction().signedBy(operator).setBank({ tokens: ["AJPY"] }).submit();
+  await alice
+    .transaction()
+    .signedBy(operator)
+    .setBank({ tokens: ["AJPY"] })
+    .submit();
   const { id } = await bob.pay({ to: alice.wallet, amount: "1200", token: "BJPY" });
   const agreement = page.getByRole("row", { name: "BJPY" });
   await expect(agreement).toContainText("1,200 AJPYOwed to this bank");

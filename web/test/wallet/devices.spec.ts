@@ -65,7 +65,10 @@ test("two guardians restore an account, unless its owner stops them", async ({ n
   await gina.inspect("wards");
   await gina.page.locator("a.row").click();
   await owner.open("/settings/guardians/appoint");
-  await owner.page.getByRole("button", { name: /^Remove/ }).first().click();
+  await owner.page
+    .getByRole("button", { name: /^Remove/ })
+    .first()
+    .click();
   await owner.press("Appoint with passkey");
   await owner.see("The guardians are being changed");
   await gina.press("Stop this change");

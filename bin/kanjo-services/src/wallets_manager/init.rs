@@ -85,7 +85,10 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     pki::check_hosts(&args.hosts)?;
     let directory = Directory::new(&args.data.data);
     check_authority(&directory, args)?;
-    let file = args.ledger.as_ref().map(|ledger| ledger.join("genesis.json"));
+    // The directory of a cluster has its genesis only in those of the members.
+    let dirs = args.ledger.as_deref().map(server_dirs).transpose()?.unwrap_or_default();
+    let files = Vec::from_iter(dirs.iter().map(|dir| dir.join("genesis.json")));
+    let file = files.iter().find(|file| file.exists()).or(files.first()).cloned();
     let genesis = read_genesis(&file.or(args.genesis.clone()).unwrap_or_default())?;
     let chain = genesis.chain_id();
     let local_node = args.ledger.as_deref().filter(|it| AuthDir::of(it).local_api().exists());

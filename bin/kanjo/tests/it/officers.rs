@@ -10,7 +10,8 @@ use kanjo_harness::RunningProcess;
 fn start() -> (Fixture, [String; 3]) {
     let fixture = Fixture::with(&["north", "south", "ann", "ben", "alice", "shop", "mule", "bob"]);
     for line in [
-        "token create NJPY --name North --decimals 0 --issuer north --as operator --charter regulated --reversible 7d --clawback follow --credit",
+        "token create NJPY --name North --decimals 0 --issuer north --as operator --charter regulated \
+         --reversible 7d --clawback follow --credit",
         "token create SJPY --name South --decimals 0 --issuer south --as operator --charter regulated",
         "token create CASH --name Cash --decimals 0 --issuer operator --charter none",
         "token role set NJPY reverser=ann,ben:2",

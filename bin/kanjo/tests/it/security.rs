@@ -196,6 +196,9 @@ fn several_operators_govern_by_majority_and_their_cluster_is_closed() {
             assert_eq!(genesis.cluster.threshold, threshold, "{options} {option}");
             let auth = AuthDir::of(&shell.path(&format!("{dir}/a")));
             assert!(Credentials::of_server(&auth).unwrap().has_clients());
+            shell.run(&format!("init {dir}-alone {options} {option}"));
+            let genesis = read_genesis(&shell.path(&format!("{dir}-alone/genesis.json"))).unwrap();
+            assert_eq!(genesis.cluster.threshold.max(1), threshold, "{options} {option}");
         }
     }
 }

@@ -320,8 +320,7 @@ fn two_governors_register_a_zone_and_it_is_then_set_up_by_hand() {
     });
     let mut plan = GenesisPlan::new("Bank", keys.to_vec()).unwrap();
     plan.tokens = kanjo_cli_operate::init::vsm_and_jpy("ann");
-    let mut genesis = plan.genesis().unwrap();
-    (genesis.cluster.governors, genesis.cluster.threshold) = (vec!["ann".into(), "ben".into()], 2);
+    let genesis = plan.genesis().unwrap();
     kanjo_node::persist::data::create(&dir.path().join("bank"), &genesis, *plan.vote_secret)
         .unwrap();
     kanjo_node::clock::initialize(&dir.path().join("bank")).unwrap();

@@ -198,6 +198,10 @@ pub struct Event {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::UserId>)]
     pub user: Option<UserId>,
+    /// What a veto names, in `user.recovery_*` and `user.guardians_change_*`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<schema::ActionId>)]
+    pub action: Option<kanjo_types::ActionId>,
     /// The freeze, in `*.frozen` and `*.unfrozen`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub freeze: Option<Box<EventFreeze>>,

@@ -19,6 +19,7 @@ use kanjo_node::audit::{AuditError, Progress};
 use kanjo_node::backup::{
     self, ContinuousBackup, Destination, Error, RestoreOptions, RestorePoint, RestoreReport,
 };
+use kanjo_runtime::settings::ConfigArg;
 use kanjo_types::ChainId;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -187,7 +188,12 @@ impl ContinuousArgs {
     }
 
     /// Starts the continuous backup, if one is configured, and adds its metrics to `config`.
-    pub fn start(&self, ctx: &Context, config: &mut Config) -> CliResult<Option<ContinuousBackup>> {
+    pub fn start(
+        &self,
+        ctx: &Context,
+        settings: &ConfigArg,
+        config: &mut Config,
+    ) -> CliResult<Option<ContinuousBackup>> {
         let Some((to, key)) = self.backup_to.clone().zip(self.backup_key.as_ref()) else {
             return Ok(None);
         };
@@ -214,7 +220,8 @@ impl ContinuousArgs {
                 file.display()
             ));
         }
-        let (keep, home) = (self.backup_keep, Arc::new(HomeFiles(ctx.home.clone())));
+        let home = HomeFiles { home: ctx.home.clone(), settings: settings.config.clone() };
+        let (keep, home) = (self.backup_keep, Arc::new(home));
         let backup = ContinuousBackup::start(&config.data, to, key, interval, keep, home)
             .map_err(backup_error)?;
         config.backup = Some(backup.status());
@@ -329,7 +336,7 @@ pub fn backup(ctx: &Context, args: &BackupArgs) -> CliResult {
     let to = required(args.to.as_ref(), "--to")?;
     let key = read_key(required(args.key.as_ref(), "--key")?)?.backup_key();
     let bar = if ctx.json { ProgressBar::hidden() } else { bar() };
-    let home = Arc::new(HomeFiles(ctx.home.clone()));
+    let home = Arc::new(HomeFiles { home: ctx.home.clone(), settings: None });
     let report =
         backup::create(data, to, &key, args.keep.is_some(), Some(home), &mut |done, total| {
             bar.set_length(total);
@@ -453,14 +460,33 @@ pub fn restore(ctx: &Context, args: &RestoreArgs) -> CliResult {
         }
     };
     let from = required(args.from.as_ref(), "--from")?;
-    let key = read_restore_key(required(args.key.as_ref(), "--key")?)?;
+    let key_file = required(args.key.as_ref(), "--key")?;
+    let key = read_restore_key(key_file)?;
     let point = args.height.map(RestorePoint::Height).or(args.time.map(RestorePoint::Time));
     let point = point.unwrap_or(RestorePoint::Latest);
     let backup = open_backup(from, &key.backup_key(), args.expect_chain)?;
     let options = RestoreOptions { destination, point, audits: !args.skip_audit };
     let report = with_progress(ctx, |progress| backup::restore(&backup, &key, &options, progress))
         .map_err(backup_error)?;
+    if let Some(data) = &args.data
+        && let Err(error) = restore_settings(data, &key, key_file)
+    {
+        note(&format!("warning: the node's settings are incomplete: {}", error.message));
+    }
     show_restored(ctx, backup.ledger().chain, &report)
+}
+
+/// Brings back a lost machine's `--config`, and the backup key that it names. That key follows from
+/// the restore key, and goes beside it, as at the first start.
+fn restore_settings(data: &Path, key: &RestoreKey, key_file: &Path) -> CliResult {
+    let Some(file) = operator_home::restore_settings(data)? else { return Ok(()) };
+    let backup_key = key_file.with_file_name("backup.key");
+    if !backup_key.exists() {
+        write_private(&backup_key, key.backup_key().encode().as_bytes())?;
+    }
+    let (file, backup_key) = (file.display(), backup_key.display());
+    note(&format!("The node's settings are in {file}, and its backup key in {backup_key}."));
+    Ok(())
 }
 
 fn with_progress<T>(ctx: &Context, work: impl FnOnce(&mut dyn FnMut(Progress)) -> T) -> T {

@@ -51,6 +51,10 @@ pub struct InitArgs {
     /// Default: the key 'operator' in the home directory, which is generated if missing.
     #[arg(long = "operator", value_name = "KEY")]
     operators: Vec<String>,
+    /// Number of operators who must sign a change of zones, bridges or the protocol version
+    /// [default: a majority].
+    #[arg(long, value_name = "N", requires = "operators")]
+    threshold: Option<u8>,
     /// Do not encrypt a newly generated operator key. For development only.
     #[arg(long, conflicts_with = "operators")]
     no_passphrase: bool,
@@ -129,6 +133,8 @@ pub struct GenesisPlan {
     pub name: String,
     /// Operators by name.
     pub operators: Vec<(String, Access)>,
+    /// Number of operators who must sign as governors, unless that is a majority.
+    pub threshold: Option<u8>,
     /// Further users by name.
     pub users: Vec<(String, Access)>,
     /// Whether its nodes admit anonymous clients on loopback. Otherwise it gets a first API key.
@@ -165,6 +171,7 @@ impl GenesisPlan {
         Ok(Self {
             name: name.to_owned(),
             operators,
+            threshold: None,
             users: Vec::new(),
             is_development: false,
             open_registration: false,
@@ -190,6 +197,22 @@ impl GenesisPlan {
     pub fn open_contracts(&self) -> ContractRules {
         let [a, b, c, d, e, ..] = hash::digest(hash::TAG_ITEM, &[&*self.vote_secret, b"EIP-155"]).0;
         ContractRules::open(u64::from_be_bytes([0, 0, 1, a, b, c, d, e]))
+    }
+
+    /// Returns the number of operators who must sign as governors.
+    pub fn governors_needed(&self) -> u8 {
+        self.threshold.unwrap_or(u8::try_from(self.operators.len() / 2 + 1).unwrap_or(u8::MAX))
+    }
+
+    /// Returns the governors of a standalone ledger. Without any, each operator acts alone.
+    fn governance(&self) -> Cluster {
+        match self.governors_needed() {
+            1 => Cluster::default(),
+            threshold => {
+                let governors = self.operators.iter().map(|(name, _)| name.clone()).collect();
+                Cluster { governors, threshold, ..Cluster::default() }
+            }
+        }
     }
 
     /// Builds the genesis.
@@ -218,7 +241,7 @@ impl GenesisPlan {
                 quotas: self.quotas,
             },
             voters: vec![Voter::standalone("node-1", key)],
-            cluster: Cluster::default(),
+            cluster: self.governance(),
             users: users.collect(),
             tokens: self.tokens.clone(),
             wallets: self.wallets.clone(),
@@ -336,6 +359,7 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     let operators = || operators(ctx, &args.operators, args.no_passphrase);
     let mut plan = plan_for(&args.dir, &args.name, &args.vsm_supply, operators)?;
     let first = plan.operators.first().map(|(name, _)| name.clone()).unwrap_or_default();
+    plan.threshold = args.threshold;
     plan.open_registration = args.open_registration;
     plan.open_tokens = args.open_tokens;
     for QuotaArg { resource, limit } in &args.quotas {

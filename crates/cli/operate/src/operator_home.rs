@@ -1,8 +1,8 @@
-//! The signing keys and local names that travel from a home directory into a backup, and back.
+//! Backup and restore of the signing keys, local names and settings outside a node's directory.
 //!
 //! # Invariants
 //! - Only encrypted keys are stored, so the restore key alone cannot sign with them.
-//! - A restore replaces nothing in a home directory.
+//! - A restore replaces nothing outside the node's directory.
 
 use kanjo_backup::{FileList, OPERATOR_HOME};
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -12,19 +12,24 @@ use kanjo_cli_kit::output::text::note;
 use kanjo_client::keys::{KeyError, KeyFile, KeyStore};
 use kanjo_node::backup::OperatorHome;
 use kanjo_types::{ChainId, Genesis, codec};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const KEYS: &str = "keys";
 const NAMES: &str = "names.json";
+const SETTINGS: &str = "kanjo.toml";
 
 /// A home directory as a source of a backup. That of a service's account is often empty or
 /// unreadable, which is no failure: `kanjo status` asks for each key that no backup has.
-pub(crate) struct HomeFiles(pub Home);
+pub(crate) struct HomeFiles {
+    pub home: Home,
+    /// The node's `--config`.
+    pub settings: Option<PathBuf>,
+}
 
 impl OperatorHome for HomeFiles {
     fn files(&self, genesis: &Genesis) -> FileList {
-        let (store, chain) = (self.0.keys(), genesis.chain_id());
-        let Ok(book) = self.0.book(chain) else { return FileList::new() };
+        let (store, chain) = (self.home.keys(), genesis.chain_id());
+        let Ok(book) = self.home.book(chain) else { return FileList::new() };
         // One home can hold the keys of several ledgers.
         let is_of_ledger = |key: &&KeyFile| {
             book.users.contains_key(key.name())
@@ -36,15 +41,27 @@ impl OperatorHome for HomeFiles {
             let name = format!("{KEYS}/{}.json", hex::encode(codec::to_bytes(&key.public())));
             Some((name, store.path(key.name()).ok()?))
         });
-        named.chain([(NAMES.to_owned(), self.0.book_path(chain))]).collect()
+        let settings = self.settings.clone().map(|file| (SETTINGS.to_owned(), file));
+        named.chain([(NAMES.to_owned(), self.home.book_path(chain))]).chain(settings).collect()
     }
 
     fn stored(&self, files: &FileList) {
         let keys = files.iter().filter(|(name, _)| name.starts_with(KEYS));
         let keys = keys.filter_map(|(_, path)| KeyStore::load_file(path).ok());
         // Without the mark, `kanjo status` only asks once too often.
-        let _ = self.0.mark_saved(&keys.map(|key| key.public()).collect());
+        let _ = self.home.mark_saved(&keys.map(|key| key.public()).collect());
     }
+}
+
+/// Copies the settings in the restored directory `data` beside it, and returns their path unless
+/// there are none, or a file is there.
+pub(crate) fn restore_settings(data: &Path) -> CliResult<Option<PathBuf>> {
+    let (stored, file) = (data.join(OPERATOR_HOME).join(SETTINGS), data.with_file_name(SETTINGS));
+    if !stored.exists() || file.exists() || data.join(SETTINGS).exists() {
+        return Ok(None);
+    }
+    std::fs::copy(stored, &file).map_err(|error| CliError::file(&file, error))?;
+    Ok(Some(file))
 }
 
 /// Moves the keys and names in the restored directory `data` into `home`. Returns the names of the

@@ -228,18 +228,6 @@ impl Caller {
         }
     }
 
-    /// Checks that the client may get a proof of the state of `table`, which shows the keys of
-    /// neighbouring rows.
-    pub(super) fn check_neighbours(&self, table: Table) -> Result<(), ApiError> {
-        if has_secret_keys(table) && !self.reads_ledger() {
-            return Err(forbidden(
-                "A proof of this table's state names other users, and needs the scope read-all. \
-                 Prove a version of your own row instead, with the parameter `version`.",
-            ));
-        }
-        Ok(())
-    }
-
     /// Checks that the client may get a proof of the state of a range of keys, which shows the keys
     /// of neighbouring rows. Those of a balance name its wallet's other tokens, so the officers of
     /// its token do not get it.

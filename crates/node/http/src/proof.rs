@@ -189,7 +189,7 @@ pub(super) async fn record(
         })
         .await;
     }
-    caller.check_neighbours(table)?;
+    caller.check_state_proof(&api, table, key, key)?;
     if table == Table::Tokens && !caller.ask(&api, |it, rows| it.may_read_key(rows, table, key)) {
         return public_proof(api, token_of(key)).await;
     }
@@ -282,8 +282,12 @@ pub(super) async fn state(
     Query(query): Query<VersionQuery>,
 ) -> ApiResult<ProofFile> {
     let id: WalletId = parse(&id, "wallet")?;
-    caller.check_wallet(&api, id)?;
     let token = api.token(&parse(&token, "token")?)?;
+    match query.version {
+        Some(_) => caller.check_state(&api, id, token)?,
+        // The proof of the state has the neighbouring keys, and so the wallet's other tokens.
+        None => caller.check_wallet(&api, id)?,
+    }
     if token == TokenId(0) || token == TokenId(u32::MAX) {
         return Err(ApiError::bad_request("Token numbers are 1 to 4,294,967,294.", "token"));
     }
@@ -437,8 +441,12 @@ pub(super) async fn reversal(
     Query(query): Query<TokenQuery>,
 ) -> ApiResult<ProofFile> {
     let id: TransactionId = parse(&id, "id")?;
+    let token = api.token(&query.token)?;
+    caller.check_token(&api, token)?;
     let at = locate(&api, id).await?;
-    let answer = find_reversal(&api, id, at, api.token(&query.token)?).await?;
+    let (answer, token) = find_reversal(&api, id, at, token).await?;
+    // The reason and the moves of a reversal between banks belong to the payee's bank.
+    caller.check_token(&api, token)?;
     blocking(move || {
         let reader = &api.reader;
         let ProofAnswer { at: header, table, floor, action: Some(action), .. } = answer else {
@@ -456,16 +464,17 @@ pub(super) async fn reversal(
 }
 
 /// Looks up the reversal of the payments that a transaction made in `token`. One between banks is
-/// reversed in its payee's token, so an absence in the payer's would hide it.
+/// reversed in its payee's token, so an absence in the payer's would hide it. Also returns the
+/// token that the answer is about.
 async fn find_reversal(
     api: &Arc<Api>,
     id: TransactionId,
     at: Location,
     token: TokenId,
-) -> Result<ProofAnswer, ApiError> {
+) -> Result<(ProofAnswer, TokenId), ApiError> {
     let own = query_state(api, ProofTarget::Reversal(id, token)).await?;
     if own.action.is_some() {
-        return Ok(own);
+        return Ok((own, token));
     }
     let reader = api.reader.clone();
     let payee_tokens = blocking(move || {
@@ -478,10 +487,10 @@ async fn find_reversal(
     for other in payee_tokens.await? {
         let answer = query_state(api, ProofTarget::Reversal(id, other)).await?;
         if answer.action.is_some() {
-            return Ok(answer);
+            return Ok((answer, other));
         }
     }
-    Ok(own)
+    Ok((own, token))
 }
 
 /// Returns the final header at `height`.

@@ -48,7 +48,7 @@ pub struct ConfigArg {
     /// Configuration file (TOML), whose keys are this command's options [default: kanjo.toml in the
     /// server's directory, for a server that has one].
     #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
 }
 
 /// Returns the command line `args` of the program `tree`. If it starts a server, the settings of

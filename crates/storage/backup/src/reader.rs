@@ -182,21 +182,21 @@ impl Backup {
         if next < expected { Err(BackupError::MissingBlocks(next).into()) } else { Ok(()) }
     }
 
-    /// Returns the blocks above `height` that are in undamaged objects, without checking that they
-    /// form one history.
+    /// Returns the blocks from `time_ms` on that are in undamaged objects, without checking that
+    /// they form one history.
     ///
     /// # Errors
     /// Fails, also in an item, if the target does.
-    pub fn intact_blocks_after(
+    pub fn intact_blocks_since(
         &self,
-        height: u64,
+        time_ms: u64,
     ) -> Result<impl Iterator<Item = Result<Record, BackupError>>, BackupError> {
         let mut segments = self.store.numbers(BLOCKS, 0)?;
-        segments.drain(..segments.partition_point(|first| *first <= height).saturating_sub(1));
+        let is_earlier = |first: &u64| self.segment_time_ms(*first).is_ok_and(|it| it < time_ms);
+        segments.drain(..segments.partition_point(is_earlier).saturating_sub(1));
+        let is_wanted = move |record: &Record| record.tip.time_ms >= time_ms;
         Ok(segments.into_iter().flat_map(move |first| match self.segment(first) {
-            Ok(records) => {
-                records.into_iter().filter(|it| it.tip.height > height).map(Ok).collect()
-            }
+            Ok(records) => records.into_iter().filter(is_wanted).map(Ok).collect(),
             Err(BackupError::Damaged { .. }) => Vec::new(),
             Err(error) => vec![Err(error)],
         }))

@@ -4254,6 +4254,7 @@ class Event:
     schedule: EventSchedule | None = None  # The schedule, in `schedule.*`.
     wallet: EventWallet | None = None  # The wallet, in `wallet.*`.
     user: UserId | None = None  # The user, in `user.*`; the author, with a `hold_change`.
+    action: ActionId | None = None  # What a veto names, in `user.recovery_*` and `user.guardians_change_*`.
     freeze: EventFreeze | None = None  # The freeze, in `*.frozen` and `*.unfrozen`.
     justification: Reason | None = None  # The reason that was given for a freeze or a suspension, or for ending one. Only officers get it.
     close: EventClose | None = None  # The close, in `period.closed`.

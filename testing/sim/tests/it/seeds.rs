@@ -182,7 +182,7 @@ fn state_stores_survive_crashes_damage_and_full_disks() {
         assert!(report.violations.is_empty(), "{}", show(&report));
         report.storage
     };
-    let runs: Vec<_> = (0..seeds().div_ceil(6)).map(run).collect();
+    let runs: Vec<_> = (0..seeds().div_ceil(3)).map(run).collect();
     assert_storage_is_covered(&runs, seeds() / 18, seeds() / 18);
 }
 

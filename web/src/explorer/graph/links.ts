@@ -93,7 +93,9 @@ function linksOf(target: Target & { author?: string }): Link[] {
     versionLink(field, hash, [table, idKey(id)], {});
   if (record.table === "transaction") {
     const spent = record.spent.map(({ state }) => {
-      const later = rows.find((it) => it.table === "wallet_state" && [it.previous, spentHash(it.previous)].includes(state));
+      const later = rows.find(
+        (it) => it.table === "wallet_state" && [it.previous, spentHash(it.previous)].includes(state),
+      );
       return previousLink("spent", later?.table === "wallet_state" ? later.previous : state, later ?? record, target);
     });
     return [account("author", record.author_record, "users", author!), ...spent];

@@ -14,6 +14,7 @@ use kanjo_cli_kit::home::{AddressBook, Home};
 use kanjo_cli_kit::submit::access_of;
 use kanjo_client::{Client, Optional as _, now_ms};
 use kanjo_types::money::Role;
+use kanjo_types::policy::ClassLimits;
 use kanjo_types::quota::Resource;
 use kanjo_types::{Genesis, UserId};
 use std::collections::BTreeSet;
@@ -38,9 +39,10 @@ pub(super) fn warnings(client: &Client, home: &Home, book: &AddressBook) -> Warn
     tokens.retain(|it| it.symbol != "VSM");
     tokens.truncate(CHECKED_MAX);
     let mut found = Vec::from_iter(rules(&genesis));
+    // This comes before the roles, while one officer can still do it.
+    found.extend(tokens.iter().filter_map(|token| treasury_fee(token, book)));
     found.extend(tokens.iter().flat_map(|token| sole_officers(token, book)));
     found.extend(tokens.iter().flat_map(|token| too_few_officers(token, book)));
-    found.extend(tokens.iter().filter_map(|token| treasury_fee(token, book)));
     if identity.name.is_none() {
         // A first key would lock out every service that runs without one.
         let message = "This is a development ledger, which every account on this machine can use. \
@@ -88,6 +90,32 @@ fn manager(book: &AddressBook) -> Option<(&String, &UserId)> {
     book.users.iter().find(|(name, _)| is_manager(book, name))
 }
 
+fn manager_issues(TokenView { symbol, policy, .. }: &TokenView, name: &str) -> Problem {
+    let unlimited = (0..=u8::MAX).find(|class| policy.limits(*class) == ClassLimits::default());
+    let class = unlimited.filter(|class| *class > 0).map(|class| format!(" --class {class}"));
+    let options = String::from_iter(
+        policy.allow_list.then(|| " --approve".to_owned()).into_iter().chain(class),
+    );
+    let terms = match options.is_empty() {
+        true => String::new(),
+        false => format!("kanjo terms set {name} --token {symbol}{options}\n"),
+    };
+    let limits_payments = |it: &ClassLimits| it.max_payment.is_some() || it.max_day.is_some();
+    let caveat = match policy.classes.iter().any(limits_payments) {
+        true => " A withdrawal is then a payment, so first check that your limits allow those.",
+        false => "",
+    };
+    let message = format!(
+        "The Wallets Manager alone is the issuer of {symbol}, so its key can create money. Have it \
+         pay top-ups from its treasury instead.{caveat} Take the role away only once that is \
+         funded:\n\
+         kanjo token role set {symbol} issuer={name},USER\n\
+         {terms}kanjo token issue {symbol} {name} AMOUNT\n\
+         kanjo token role set {symbol} issuer=USER,USER:2"
+    );
+    Problem::new("manager_issues", message)
+}
+
 fn sole_officers(token: &TokenView, book: &AddressBook) -> Vec<Problem> {
     let symbol = &token.symbol;
     let is_sole = |it: &&AuthorityView| it.threshold == 1 && POWERFUL_ROLES.contains(&it.role);
@@ -96,19 +124,7 @@ fn sole_officers(token: &TokenView, book: &AddressBook) -> Vec<Problem> {
         (name, sole.iter().any(|it| it.role == Role::Issuer && it.holders.contains(user)))
     });
     let issuing_manager = issuing_manager.and_then(|(name, issues)| issues.then_some(name));
-    let mut found = Vec::from_iter(issuing_manager.map(|name| {
-        let has_limits = !token.policy.classes.is_empty();
-        let terms = format!("kanjo terms set {name} --token {symbol} --class UNLIMITED\n");
-        let message = format!(
-            "The Wallets Manager alone is the issuer of {symbol}, so its key can create money. To \
-             have it pay top-ups from its treasury, fund that before you take the role away:\n\
-             kanjo token role set {symbol} issuer={name},USER\n\
-             {}kanjo token issue {symbol} {name} AMOUNT\n\
-             kanjo token role set {symbol} issuer=USER,USER:2",
-            if has_limits { &terms } else { "" }
-        );
-        Problem::new("manager_issues", message)
-    }));
+    let mut found = Vec::from_iter(issuing_manager.map(|name| manager_issues(token, name)));
     let roles = sole.iter().map(|it| it.role);
     let roles = Vec::from_iter(roles.filter(|it| *it != Role::Issuer || issuing_manager.is_none()));
     if !roles.is_empty() {

@@ -258,9 +258,10 @@ fn fetch_proven(
         page.statement.lines.retain(|line| period.place_of(line).is_le());
         CliResult::Ok(page)
     };
-    let mut whole = fetch(None).map_err(|error| match error.code == "dropped" {
-        true => error.hint(PRUNED_HINT),
-        false => error,
+    let mut whole = fetch(None).map_err(|error| match &*error.code {
+        "dropped" => error.hint(PRUNED_HINT),
+        "forbidden" => error.hint("an officer takes the node's word: pass --unverified"),
+        _ => error,
     })?;
     while let Some(after) = whole.statement.next {
         whole = whole.append(fetch(Some(after))?, args.proof.is_some());

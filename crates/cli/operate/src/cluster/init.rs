@@ -250,16 +250,16 @@ impl LedgerArgs {
             .map_err(|error| CliError::usage(format!("--vsm-supply: {error}")))?;
         let operators = operators(ctx, &self.operators, self.no_passphrase)?;
         let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
-        let majority = u8::try_from(operators.len() / 2 + 1).unwrap_or(u8::MAX);
         let mut ledger = GenesisPlan::new(&self.name, operators)?;
+        ledger.threshold = self.threshold;
         self.rules.apply(&mut ledger);
         ledger.tokens = vec![vsm(&first)];
         ledger.wallets = vec![wallet_with_vsm(&first, supply)];
         Ok(ClusterPlan {
+            threshold: ledger.governors_needed(),
             ledger,
             nodes,
             measurements: if self.any_binary { Vec::new() } else { vec![own_measurement()?] },
-            threshold: self.threshold.unwrap_or(majority),
             finality: self.quorum.finality(),
             floor: self.quorum.floor(),
             copies: self.quorum.copies,

@@ -100,7 +100,7 @@ pub fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     }
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
-    let backup = args.backup.start(ctx, &mut config)?;
+    let backup = args.backup.start(ctx, &args.config, &mut config)?;
     let settings = &args.member;
     if let Some(socket) = &settings.sentinel_socket {
         file.sentinel.socket =

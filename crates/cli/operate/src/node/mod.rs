@@ -210,7 +210,7 @@ fn run(ctx: &Context, data: &Path, args: &NodeArgs) -> CliResult {
     let mut sql = args.sql.listen(ctx, data)?.of_single_node();
     let mut config = args.config(ctx, data)?;
     config.sql_planner = sql.planner();
-    let backup = args.backup.start(ctx, &mut config)?;
+    let backup = args.backup.start(ctx, &args.config, &mut config)?;
     let shutdown = listen_for_shutdown(args.stop_with_stdin)?;
     let web = config.web.clone();
     let node = start(config, &mut sql)?;

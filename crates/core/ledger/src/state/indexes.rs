@@ -181,6 +181,14 @@ fn item_id(key: &RowKey) -> &[u8; 16] {
     guaranteed(key.0.0.first_chunk(), "a key is longer than an id")
 }
 
+/// Returns the entry of a recovery that guardians have approved and that waits for its delay.
+fn recovery_entry(key: RowKey, record: &Record) -> Option<Entry> {
+    let Record::Action(it) = record else { return None };
+    let AdminAction::Recover { user, .. } = &it.action else { return None };
+    let waits = matches!(it.status, ActionStatus::Waiting(_)) && !it.replaces.is_zero();
+    waits.then(|| entry(Index::Recoveries, &[&user.0], 0, key))
+}
+
 impl Entries {
     pub(crate) fn of(table: Table, row: &AuxiliaryRow) -> Self {
         let (key, record) = (row.key, &row.record);
@@ -196,13 +204,7 @@ impl Entries {
                 let (token, age) = (it.token.0.to_be_bytes(), (!it.created_ms).to_be_bytes());
                 Some(entry(Index::Holds, &[&it.from.0, &token, &age], 0, inverted(key)))
             }
-            Record::Action(it) => match (&it.action, it.status) {
-                (AdminAction::Recover { user, .. }, ActionStatus::Waiting(_)) => {
-                    (!it.replaces.is_zero()).then(|| entry(Index::Recoveries, &[&user.0], 0, key))
-                }
-                _ => None,
-            },
-            _ => None,
+            _ => recovery_entry(key, record),
         };
         let change = if let Record::Row(it) = record {
             let (number, height) = (it.relation.0, row.location().height);

@@ -139,6 +139,7 @@ impl<'a> Source<'a> {
             schedule: None,
             wallet: None,
             user: None,
+            action: None,
             freeze: None,
             justification: None,
             close: None,
@@ -614,7 +615,9 @@ impl<'a> FactList<'a> {
                     (_, true) => Type::UserRecoveryRequested,
                     (_, false) => Type::UserGuardiansChangeRequested,
                 };
-                self.add_user(kind, row, user)
+                let fact = self.add_user(kind, row, user);
+                fact.event.action = Some(it.id);
+                fact
             }
             Record::Attribute(it) if it.erased_ms.is_some() => {
                 self.add_user(Type::UserAttributeErased, row, it.user)

@@ -3,7 +3,7 @@
 use crate::backup::Error;
 use crate::backup::source::Session;
 use kanjo_api::payee_name::PAYEE_NAME;
-use kanjo_backup::{Backup, BackupError, BackupKey, Record, Target};
+use kanjo_backup::{Backup, BackupError, BackupKey, Record, Target, Tip};
 use kanjo_consensus::entry::{Content, Entry};
 use kanjo_node_data::clock::{Clock as _, SystemClock};
 use kanjo_node_data::query::payee_names;
@@ -14,6 +14,8 @@ use std::path::Path;
 
 /// Time for which replaced names stay in a backup, so that a restore that reads them can finish.
 const GRACE_MS: u64 = 86_400_000;
+/// Time before which a node has deleted an erased name from its own files: twice that of a sweep.
+const SWEEP_MS: u64 = 7_200_000;
 
 /// Deletes from a backup the versions of the payee names of the node in `dir` that were replaced
 /// more than a day ago.
@@ -34,18 +36,19 @@ fn block_of(record: Record, chain: ChainId) -> Option<Block> {
     decode_block(block, chain).ok()
 }
 
-/// Returns the users whose payee names the backup's blocks above `height` erase. It reads past
-/// damaged objects, because those are a reason to restore an earlier block.
-pub(super) fn erased_after(backup: &Backup, height: u64) -> Result<BTreeSet<UserId>, BackupError> {
+/// Returns the users whose payee names a restore to `tip` must leave out: those that later blocks
+/// erase, and those that the node may not yet have deleted. It reads past damaged objects, because
+/// those are a reason to restore an earlier block.
+pub(super) fn erased_names(backup: &Backup, tip: Tip) -> Result<BTreeSet<UserId>, BackupError> {
     let mut users = BTreeSet::new();
-    for record in backup.intact_blocks_after(height)? {
+    for record in backup.intact_blocks_since(tip.time_ms.saturating_sub(SWEEP_MS))? {
         let Some(block) = block_of(record?, backup.ledger().chain) else { continue };
         for row in block.entries.iter().flat_map(|entry| &entry.rows) {
-            if let kanjo_types::Record::Attribute(it) = &row.record
-                && it.name == PAYEE_NAME
-                && it.erased_ms.is_some()
-            {
+            let kanjo_types::Record::Attribute(it) = &row.record else { continue };
+            if it.name == PAYEE_NAME && it.erased_ms.is_some() {
                 users.insert(it.user);
+            } else if it.name == PAYEE_NAME && block.header.height <= tip.height {
+                users.remove(&it.user);
             }
         }
     }

@@ -143,7 +143,7 @@ pub fn restore(
     };
     let (tip, is_cluster) = (ledger.tip, is_cluster(&ledger.genesis));
     let (mut restored, revocations) = (Vec::new(), revocations(backup, key, &nodes));
-    let erased = erasure::erased_after(backup, tip.height)?;
+    let erased = erasure::erased_names(backup, tip)?;
     for (node, dir) in &placed {
         apply_revocations(dir, &revocations)?;
         payee_names::remove(dir, &erased).map_err(BackupError::io(dir))?;

@@ -244,7 +244,11 @@ fn a_declined_payment_reaches_only_a_payer_who_signed_it() {
         ]
     );
     assert_eq!(it.seen(&it.customer(2), None), ["payment.succeeded 7 w2"]);
-    assert_eq!(it.seen(&it.customer(0), None), ["fee.charged 1 w0"]);
+    // The issuer reads its token, but neither labels nor what was declined.
+    assert_eq!(
+        it.seen(&it.customer(0), None),
+        ["payment.succeeded 7 w1 w2", "fee.charged 1 w1 w0"]
+    );
     let events = it.check(&[
         "payment.declined insufficient_funds order-1 5 w1",
         "payment.declined insufficient_funds order-2 10000 w1",
@@ -305,8 +309,30 @@ fn users_and_wallets_have_events_that_later_changes_leave_as_they_were() {
     assert_eq!(events[6].wallet.as_ref().unwrap().owner_external_id.as_deref(), Some("C-1"));
     assert_eq!(events[10].justification.as_deref(), Some(&reason));
 
-    // Whoever signs for another user learns only the outcome.
     it.send(0, [Operation::Issue { token, to, amount }]);
-    assert_eq!(it.seen(&it.customer(0), None), ["transaction.succeeded"]);
-    assert_eq!(it.seen(&it.customer(2), None), ["funds.issued 1 w2"]);
+    for reader in [0, 2] {
+        assert_eq!(it.seen(&it.customer(reader), None), ["funds.issued 1 w2"]);
+    }
+}
+
+#[test]
+fn a_guardian_learns_of_a_change_of_guardians_in_time_to_veto_it() {
+    let mut it = Scene::start(|_| {});
+    let appoint = |guardian: usize| {
+        let holders = vec![it.bank.ledger.users[guardian]];
+        let grant = kanjo_types::money::Grant {
+            role: kanjo_types::money::Role::Guardian,
+            holders,
+            threshold: 1,
+        };
+        Operation::SetGuardians { grant, delay_ms: 60_000 }
+    };
+    let (first, second) = (appoint(2), appoint(3));
+    it.run(1, [first]);
+    it.after = kanjo_api::events::EventId::end_of_block(it.bank.node.height());
+    it.run(1, [second]);
+    assert_eq!(it.seen(&it.customer(3), None), [""; 0]);
+    let events = crate::events::poll(&it.customer(2), it.after, None, 9);
+    it.run(2, [Operation::RejectAction { action: events[0].action.unwrap() }]);
+    it.check(&["user.guardians_change_requested", "user.guardians_change_rejected"]);
 }

@@ -233,7 +233,8 @@ fn a_customer_reads_its_own_line_of_a_payroll_and_no_other() {
     let anywhere = |key| bank.send(Some(key), "GET", "/v1/payments?external_id=x");
     let auditor = bank.key("auditor", &[Scope::ReadAll], 3);
     assert_eq!(anywhere(&auditor).json()["transaction_id"], transaction.to_string());
-    bank.run(3, vec![ledger.transfer(3, 2, 1), label(LabelTarget::Operation(0), Some("x"), "pay")]);
+    let later = bank
+        .run(3, vec![ledger.transfer(3, 2, 1), label(LabelTarget::Operation(0), Some("x"), "pay")]);
     assert_eq!((anywhere(&auditor).field().as_str(), search()), ("namespace", Some(transaction)));
     let (own, other) =
         (PaymentId { transaction, posting: 0 }, PaymentId { transaction, posting: 1 });
@@ -261,8 +262,9 @@ fn a_customer_reads_its_own_line_of_a_payroll_and_no_other() {
     }
     assert_code(&send(&payee, format!("/v1/payments/{other}")), 404, "unknown_payment");
     assert!(bank.client(Some(&payee)).payment(own).unwrap().evidence.is_some());
+    let later_payer = bank.key("later", &[Scope::ReadOwn], 3);
     assert_eq!(
-        bank.client(Some(&payer)).payment(own).unwrap().evidence,
+        bank.client(Some(&later_payer)).payment(later).unwrap().evidence,
         None,
         "it shows the payee's balance"
     );

@@ -481,7 +481,7 @@ fn only_its_officers_see_a_banks_totals_change() {
     let all_tokens = format!("proofs/ranges?of=tokens.{first}.{last}");
     let look = |key| Vec::from_iter(paths.iter().map(|path| it.get(key, path).text()));
     let before = [look(&customer), look(&competitor), look(&it.officer)];
-    let paid = it.run(A.payer, pay(ledger, A.token, A.payer, B.payee, 15_321));
+    let paid = it.run(A.payer, pay(ledger, A.token, A.payer, B.payee, 1_321));
     assert_eq!([look(&customer), look(&competitor)], before[..2]);
     for (path, (after, before)) in paths.iter().zip(look(&it.officer).iter().zip(&before[2])) {
         assert_ne!(after, before, "{path}");
@@ -492,7 +492,7 @@ fn only_its_officers_see_a_banks_totals_change() {
     let shown = |view: kanjo_api::TokenView| (view.totals_hidden, view.supply.0);
     assert_eq!(
         [&own, &staff].map(|it| shown(it.token(A.token).unwrap())),
-        [(true, 0), (false, 34_680)]
+        [(true, 0), (false, 48_680)]
     );
     assert!(!own.token(RESERVES).unwrap().totals_hidden);
     let view = own.transaction(paid).unwrap();

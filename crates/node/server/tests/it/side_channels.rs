@@ -34,7 +34,7 @@ fn run(bank: &Bank, author: usize, operation: Operation) -> TransactionId {
 fn name_guardian(bank: &Bank, ward: usize, guardian: usize) {
     let holders = vec![bank.ledger.users[guardian]];
     let grant = Grant { role: Role::Guardian, holders, threshold: 1 };
-    run(bank, ward, Operation::SetGuardians { grant, delay_ms: 1_000 });
+    run(bank, ward, Operation::SetGuardians { grant, delay_ms: 0 });
 }
 
 fn propose_freeze(bank: &Bank, target: FreezeTarget) -> ActionId {

@@ -23,7 +23,7 @@ pub(super) struct ColumnInfo {
     pub is_read: bool,
     /// Whether its collation is "C".
     pub is_c_collated: bool,
-    /// The suffix of the built-in column from which its values come unscaled.
+    /// The suffix of the column from which its values come without a conversion.
     pub suffix: Option<Suffix>,
     /// The fields of a record.
     pub fields: Option<Arc<[RecordField]>>,

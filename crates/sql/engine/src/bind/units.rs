@@ -1,25 +1,25 @@
 //! Checks that keep smallest units apart from decimal amounts.
 //!
-//! A built-in column keeps its [`Suffix`] through subqueries, views and sums, whatever it is called
-//! there.
+//! A column keeps its [`Suffix`] through subqueries, views and arithmetic, whatever it is called
+//! there. A half or a percentage of smallest units is still in smallest units.
 
 use super::{Binder, mismatch};
 use crate::bound::{ColumnId, Expr, ExprKind};
 use crate::suffix::Suffix;
 use kanjo_sql_types::function::Function;
-use kanjo_sql_types::{Result, Type};
+use kanjo_sql_types::{Category, Result, Type};
 
-/// The functions whose result can be in another unit than their arguments.
-const SCALING: [&str; 4] = ["*", "/", "div", "kanjo.to_decimal"];
+/// The only function whose result is known to be in another unit than its argument.
+const CONVERSION: &str = "kanjo.to_decimal";
 
 impl Binder<'_> {
-    /// Returns the suffix of the built-in column from which a value comes unscaled.
+    /// Returns the suffix of the column from which a value comes without a conversion.
     pub fn suffix(&self, expr: &Expr) -> Option<Suffix> {
         match &expr.kind {
             ExprKind::Column(id) => self.state.column(*id).suffix,
             ExprKind::Cast { operand, .. } => self.suffix(operand),
-            _ if expr.ty != Type::NUMERIC => None,
-            ExprKind::Call { function, .. } if SCALING.contains(&function.name) => None,
+            _ if expr.ty.category() != Category::Numeric => None,
+            ExprKind::Call { function, .. } if function.name == CONVERSION => None,
             ExprKind::Subquery(subquery) => {
                 subquery.query.columns.iter().find_map(|id| self.state.column(*id).suffix)
             }

@@ -250,7 +250,7 @@ impl RangeCheck<'_> {
             };
             let condition = match table {
                 Table::PendingPayments => live("status = 'open'"),
-                Table::Claims => live("open > 0"),
+                Table::Claims => live("open_minor > 0"),
                 _ => condition.clone(),
             };
             return checker.compare_state(table, &versions, &condition, self.comparison);

@@ -126,12 +126,15 @@ async fn smallest_units_are_paid_only_after_their_conversion() {
         pay("coalesce(balance_minor - reserved_minor, 0)", &own),
         pay("total", &format!("(SELECT sum(balance_minor) AS total FROM {own}) s")),
         pay(&format!("(SELECT balance_minor FROM {own})"), "(SELECT 1) s"),
+        pay("balance_minor / 2", &own),
+        pay("round(balance_minor * 0.02)", &own),
+        pay("balance_minor::bigint / 2", &own),
         pay("debit_minor", "kanjo.trial_balance(current_date)"),
         "SELECT kanjo.pay_in_zone('', 2, 1, max_fee => fee_minor) FROM pending_payments".to_owned(),
     ] {
         assert_hint(&alice, &sql, "42804", "kanjo.to_decimal").await;
     }
-    count(&alice, &pay("balance_minor / 500", &own)).await;
+    count(&alice, &pay("kanjo.to_decimal(token, balance_minor) / 5", &own)).await;
     count(&alice, &pay("kanjo.to_decimal(token, balance_minor)", &own)).await;
     let balances = "SELECT amount FROM balances WHERE token = 2 ORDER BY 1";
     assert_eq!(lines(&alice, balances).await, ["0.00", "12.50"]);

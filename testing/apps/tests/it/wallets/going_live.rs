@@ -22,13 +22,13 @@ fn run(dir: &TempDir, args: &str) -> Value {
 }
 
 impl Machine {
-    fn start() -> Self {
+    fn start(token_options: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let settings = "data = 'bank'\nlisten = '127.0.0.1:0'\nwallets = '127.0.0.1:0'\n\
             backup-key = 'keys/backup.key'\n";
         std::fs::write(dir.path().join("kanjo.toml"), settings).unwrap();
         let it = Self::serve(dir, "--backup-to backup --init Bank");
-        it.operate(DOLLAR);
+        it.operate(&format!("{DOLLAR} {token_options}"));
         for officer in ["ann", "ben"] {
             it.operate(&format!("key new {officer}"));
             it.operate(&format!("user create {officer} --key {officer} --sponsor operator"));
@@ -55,14 +55,15 @@ impl Machine {
 
 #[test]
 fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
-    let it = Machine::start();
-    it.operate("token policy set USD --fee-treasury none");
+    let it = Machine::start("--fee-treasury none --allow-list --class balance=450");
+    let alice = it.app.get("customers/alice").ok()["wallet"].take();
+    it.operate(&format!("terms set {} --token USD --approve", alice.as_str().unwrap()));
     it.operate("token role set USD issuer=manager");
     it.operate("token role set USD reverser=manager");
     it.operate("user quota manager --set users=1");
     it.app.post("top-ups", "", dollars("100.00")).ok();
     let warnings = it.warnings();
-    let expected = ["manager_issues", "sole_officer", "treasury_pays_fee", "quota_near_end"];
+    let expected = ["treasury_pays_fee", "manager_issues", "sole_officer", "quota_near_end"];
     assert_eq!(each(&warnings, "code"), json!(expected));
 
     let (app, is_done) = (&it.app, AtomicBool::new(false));
@@ -82,12 +83,9 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
         let fill = [("USER,USER", "ann,ben"), ("USER", "ann"), ("AMOUNT", "500"), ("LIMIT", "99")];
         for line in lines.filter_map(|line| line.strip_prefix("kanjo ")) {
             let line = fill.iter().fold(line.to_owned(), |line, it| line.replace(it.0, it.1));
-            let sent = it.operate(&line);
-            if sent["status"] == "proposed" {
-                it.operate(&format!(
-                    "action approve {} --as ben",
-                    sent["action"].as_str().unwrap()
-                ));
+            let mut sent = it.operate(&line);
+            while sent["status"] == "proposed" {
+                sent = it.operate(&format!("action approve {}", sent["action"].as_str().unwrap()));
             }
         }
     };
@@ -100,7 +98,7 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
     });
     // The one request that is under way when the role ends can fail, and then moves nothing.
     assert!(failures.len() <= 1 && failures.iter().all(|it| it == "not_issuer"), "{failures:?}");
-    it.app.post("top-ups", "", dollars("400.00")).ok();
+    it.app.post("top-ups", "", dollars("300.00")).ok();
     it.app.post("customers", "", json!({ "external_id": "bob" })).ok();
 
     // The officers' keys are younger than the last round of the backup.
@@ -113,7 +111,7 @@ fn top_ups_and_withdrawals_go_on_while_all_advice_is_followed() {
 
 #[test]
 fn the_backup_brings_back_the_keys_of_a_lost_machine_but_no_erased_name() {
-    let it = Machine::start();
+    let it = Machine::start("--fee-treasury manager");
     it.operate("key new plain --no-passphrase");
     it.operate("user create plain --key plain --sponsor operator");
     it.operate("token role set USD issuer=ann,ben:2");
@@ -131,9 +129,18 @@ fn the_backup_brings_back_the_keys_of_a_lost_machine_but_no_erased_name() {
     for lost in ["bank", "home"] {
         std::fs::remove_dir_all(dir.path().join(lost)).unwrap();
     }
+    for lost in ["kanjo.toml", "keys/backup.key"] {
+        std::fs::remove_file(dir.path().join(lost)).unwrap();
+    }
     let restore =
         format!("restore --from backup --key keys/restore.key --data bank --height {height}");
     assert_eq!(run(&dir, &restore)["signing_keys"], json!(["ann", "ben", "operator"]));
+    // The node was stopped before it had deleted the name from its own files.
+    run(&dir, "restore --from backup --key keys/restore.key --data newest");
+    let files = std::fs::read_dir(dir.path().join("newest/payee-names")).unwrap();
+    let names =
+        String::from_iter(files.map(|it| std::fs::read_to_string(it.unwrap().path()).unwrap()));
+    assert!(names.contains("Bob") && !names.contains("Alice"), "{names}");
     run(&dir, "restore confirm --data bank --accept-data-loss");
     let it = Machine::serve(dir, "--backup-to later");
     let issue = it.operate("token issue USD manager 200 --as ann");

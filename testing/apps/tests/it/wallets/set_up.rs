@@ -37,7 +37,7 @@ fn a_repeated_set_up_keeps_a_lower_quota_and_the_status_warns_of_the_managers_li
     let repeated = kanjo(&dev, "wallets-manager init --data kanjo-dev/wallets --ledger kanjo-dev");
     assert_eq!(repeated["sent"], Value::Null);
     let warnings = each(&kanjo(&dev, "status")["warnings"], "code");
-    let expected = ["open_ledger", "sole_officer", "sole_officer", "treasury_pays_fee"];
+    let expected = ["open_ledger", "treasury_pays_fee", "sole_officer", "sole_officer"];
     let rest = ["no_credentials", "no_backup", "key_not_backed_up", "quota_near_end"];
     let expected = [expected, rest].concat();
     assert_eq!(warnings, json!(expected));

@@ -2,7 +2,8 @@
 //!
 //! 1. those on record in `wallet_banks`;
 //! 2. the first bank whose token the wallet got, with that issuer's other currencies;
-//! 3. those that it inherits from its owner's wallet number 0, or else from its sponsor.
+//! 3. those that it inherits from its owner's wallet number 0, or else from its sponsor;
+//! 4. those that have frozen its owner.
 //!
 //! A ledger therefore needs no row for the customers that it had before its first agreement.
 //! Without a record, the answer is for a **viewer**, the bank that wants to pay: anyone may be able
@@ -157,6 +158,26 @@ impl Transaction<'_> {
 
     fn inherited_banks(&self, wallet: WalletId, viewer: Option<TokenId>) -> Inherited {
         let owner = self.owner_of_actor(wallet);
+        let inherited = self.banks_of_owner(wallet, owner, viewer);
+        if !inherited.banks.is_empty() || !self.may_have_rows(Table::Freezes) {
+            return inherited;
+        }
+        // A customer whose money is not in its wallet number 0 could otherwise open a wallet that
+        // has no bank, and so leave a freeze behind.
+        let mut banks: Vec<_> = self.terms_around(viewer).iter().map(|it| it.token).collect();
+        banks.sort_unstable();
+        banks.dedup();
+        banks.retain(|bank| self.blocked(*bank, FreezeTarget::User(owner)).is_some());
+        banks.truncate(BANKS_MAX);
+        Inherited { banks, is_binding: true }
+    }
+
+    fn banks_of_owner(
+        &self,
+        wallet: WalletId,
+        owner: UserId,
+        viewer: Option<TokenId>,
+    ) -> Inherited {
         let from_sponsor =
             self.sponsor_of(&owner).map(|it| self.banks_of_sponsor(it, owner, viewer));
         let from_sponsor = from_sponsor.unwrap_or_default();

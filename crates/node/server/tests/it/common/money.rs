@@ -48,13 +48,24 @@ pub fn sign_with(
     parties: &[usize],
     operations: Vec<Operation>,
 ) -> SignedTransaction {
+    let draft = ledger.draft(author).at(NOON).valid_for(std::time::Duration::from_secs(86_000));
+    sign_draft(ledger, draft, author, parties, operations)
+}
+
+/// Works like [`sign_with`], for a ledger with another clock.
+pub fn sign_draft(
+    ledger: &TestLedger,
+    draft: kanjo_client::TransactionBuilder,
+    author: usize,
+    parties: &[usize],
+    operations: Vec<Operation>,
+) -> SignedTransaction {
     let mut signers: Vec<(UserId, usize)> =
         parties.iter().map(|party| (ledger.users[*party], *party)).collect();
     signers.sort_unstable();
     let users: Vec<UserId> = signers.iter().map(|(user, _)| *user).collect();
     let first = (!users.is_empty()).then_some(Operation::Parties { users });
-    let draft = ledger.draft(author).at(NOON).operations(first).operations(operations);
-    let body = draft.valid_for(std::time::Duration::from_secs(86_000)).body().expect("a body");
+    let body = draft.operations(first).operations(operations).body().expect("a body");
     let id = body.id().0;
     let seeds = std::iter::once(author).chain(signers.iter().map(|(_, seed)| *seed));
     let sign = |(position, seed): (usize, usize)| {

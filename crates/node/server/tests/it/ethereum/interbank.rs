@@ -1,7 +1,7 @@
 //! The logs of a payment between banks.
 
 use super::*;
-use crate::common::money::{sign_with, submit_ok};
+use crate::common::money::{sign_draft, submit_ok};
 use alloy_primitives::LogData;
 use alloy_sol_types::SolEvent as _;
 use kanjo_types::interbank::{InterbankTerms, SettlementMode};
@@ -37,7 +37,7 @@ fn two_banks() -> Bank {
     bank.run(0, vec![Operation::CreateWallet { owner: issuer, number: 1 }, issue]);
     bank.run(0, vec![terms(OWN, OTHER, 0), terms(OTHER, OWN, 1)]);
     let named = vec![Operation::SetBank { wallet: ledger.wallets[2], tokens: vec![OTHER] }];
-    submit_ok(&bank.admin, &sign_with(ledger, 2, &[0], named));
+    submit_ok(&bank.admin, &sign_draft(ledger, ledger.draft(2), 2, &[0], named));
     bank
 }
 
