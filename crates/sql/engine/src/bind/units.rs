@@ -23,8 +23,15 @@ impl Binder<'_> {
             ExprKind::Subquery(subquery) => {
                 subquery.query.columns.iter().find_map(|id| self.state.column(*id).suffix)
             }
-            _ => expr.operands().into_iter().find_map(|operand| self.suffix(operand)),
+            ExprKind::Call { function, .. } if function.name == "/" => {
+                self.operand_suffix(expr).filter(|it| *it != Suffix::UserMinor)
+            }
+            _ => self.operand_suffix(expr),
         }
+    }
+
+    fn operand_suffix(&self, expr: &Expr) -> Option<Suffix> {
+        expr.operands().into_iter().filter_map(|operand| self.suffix(operand)).min()
     }
 
     /// Returns the hint for a name that one of `columns` has only with its suffix.
@@ -42,7 +49,7 @@ impl Binder<'_> {
         let is_misread = |(name, arg): &(&&str, &Expr)| {
             arg.ty == Type::NUMERIC
                 && Suffix::of(name).is_none()
-                && self.suffix(arg) == Some(Suffix::Minor)
+                && matches!(self.suffix(arg), Some(Suffix::Minor | Suffix::UserMinor))
         };
         let names = if function.name.starts_with("kanjo.") { function.param_names } else { &[] };
         let Some((name, _)) = names.iter().zip(args).find(is_misread) else { return Ok(()) };
