@@ -223,18 +223,40 @@ impl Gate {
         let mut gate = Self::load(Some(&dir), listen, config)?;
         let sql = [Scope::Submit, Scope::Replicate];
         let admin = [Scope::Submit, Scope::Replicate, Scope::Monitor, Scope::Administer];
-        for (name, path, scopes) in
-            [("admin", dir.admin_key(), &admin[..]), ("sql", dir.sql_key(), &sql[..])]
-        {
-            let (name, mut key) = ([LOCAL_PREFIX, name].concat(), ApiKey::read_or_generate(&path)?);
-            if gate.is_revoked(&key.fingerprint()) {
-                std::fs::remove_file(&path).map_err(AuthError::io(&path))?;
-                key = ApiKey::read_or_generate(&path)?;
-            }
-            gate.local.push(Credential::new(&name, key.fingerprint(), Scopes::of(scopes)));
-        }
+        gate.add_local_key("admin", &dir.admin_key(), &admin)?;
+        gate.add_local_key("sql", &dir.sql_key(), &sql)?;
         LocalApi::new(listen, gate.tls.as_ref())?.write(&dir)?;
         gate.with_recorder(&dir)
+    }
+
+    /// Admits the key in the file `path`, which is generated if it is missing or revoked.
+    fn add_local_key(
+        &mut self,
+        name: &str,
+        path: &Path,
+        scopes: &[Scope],
+    ) -> Result<(), AuthError> {
+        let (name, mut key) = ([LOCAL_PREFIX, name].concat(), ApiKey::read_or_generate(path)?);
+        if self.is_revoked(&key.fingerprint()) {
+            std::fs::remove_file(path).map_err(AuthError::io(path))?;
+            key = ApiKey::read_or_generate(path)?;
+        }
+        self.local.push(Credential::new(&name, key.fingerprint(), Scopes::of(scopes)));
+        Ok(())
+    }
+
+    /// Lets the commands on this machine monitor the service in `data`, which is bound to `listen`.
+    ///
+    /// # Errors
+    /// Returns [`AuthError`] if the key or the address cannot be written.
+    pub fn with_local_monitor(
+        mut self,
+        data: &Path,
+        listen: SocketAddr,
+    ) -> Result<Self, AuthError> {
+        let dir = AuthDir::of(data);
+        self.add_local_key("monitor", &dir.admin_key(), &[Scope::Monitor])?;
+        LocalApi::new(listen, self.tls.as_ref())?.write(&dir).map(|()| self)
     }
 
     /// Opens the gate of a gateway. Without a directory it has no logs and no key of its own, so it

@@ -64,7 +64,7 @@ impl Recorder {
 
     /// Records an administrative request, and waits until it is in the file.
     pub(crate) fn admin_request(&self, by: &Principal, line: &str) -> Result<(), WriteTimeout> {
-        self.audit.append_and_wait(admin_event("admin", by, line.to_owned()))
+        self.audit.append_and_wait([admin_event("admin", by, line.to_owned())])
     }
 
     pub(crate) fn admin_result(&self, by: &Principal, line: &str, status: u16) {

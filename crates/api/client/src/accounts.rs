@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::BalanceView;
-use kanjo_api::accounts::{AccountQuery, UserPage, WalletPage};
+use kanjo_api::accounts::{AccountQuery, UserPage, WalletOwner, WalletPage};
 use kanjo_api::payee_name::{PAYEE_NAMES_PATH, PayeeName, PayeeNameOpening, PublishedName};
 use kanjo_types::{TokenId, WalletId};
 
@@ -37,6 +37,15 @@ impl Client {
         opening: &PayeeNameOpening,
     ) -> Result<PublishedName, ClientError> {
         self.transport.post_json(PAYEE_NAMES_PATH, opening)
+    }
+
+    /// Fetches those of up to 256 wallets that exist, with their owners.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn wallet_owners(&self, wallets: &[WalletId]) -> Result<Vec<WalletOwner>, ClientError> {
+        let wallets = Vec::from_iter(wallets.iter().map(WalletId::to_string));
+        self.transport.get_json(&format!("/v1/wallet-owners?wallets={}", wallets.join(",")))
     }
 
     /// Fetches a page of the users that match `query`.

@@ -7,12 +7,26 @@ use kanjo_types::record::{RowKey, Table};
 use std::time::Duration;
 
 impl Client {
-    /// Makes every read fail with `ledger_restored` after a restore, for a follower whose copy is
-    /// then invalid. Other clients report the restore once, and continue on the new timeline.
+    /// Makes every request fail with `ledger_restored` after a restore, for a follower whose copy
+    /// is then invalid. Other clients report the restore once, and continue on the new timeline.
     #[must_use]
     pub fn keeping_timeline(mut self) -> Self {
         self.transport.keeps_timeline = true;
         self
+    }
+
+    /// Returns a client that has seen no block yet, and is [kept](Self::keeping_timeline) on
+    /// `timeline`, or else on the first one that it sees.
+    #[must_use]
+    pub fn on_timeline(&self, timeline: Option<u64>) -> Self {
+        Self { transport: self.transport.on_timeline(timeline), coalescer: Default::default() }
+    }
+
+    /// Returns the timeline that a node has named last, to this client or to any that is derived
+    /// from the same one.
+    #[must_use]
+    pub fn latest_timeline(&self) -> Option<u64> {
+        self.transport.latest_timeline()
     }
 
     /// Returns the timeline of the responses so far, or `None` before the first.

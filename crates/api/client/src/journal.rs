@@ -9,10 +9,12 @@ use kanjo_api::journal::{
 };
 use kanjo_api::payee_name::is_valid_payee_name;
 use kanjo_api::payments::{
-    HoldPage, HoldView, MovementPage, MovementView, PaymentQuery, PaymentRequestView,
+    HoldPage, HoldView, MovementKind, MovementPage, MovementView, PaymentQuery, PaymentRequestView,
+    ScheduleView, TransactionMovements,
 };
-use kanjo_types::journal::{PostingKind, Side};
-use kanjo_types::{PaymentId, PaymentRequestId, PendingId, TokenId, UserId, WalletId};
+use kanjo_types::journal::Side;
+use kanjo_types::stored::Location;
+use kanjo_types::{PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId, UserId, WalletId};
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -197,10 +199,34 @@ impl Client {
     pub fn movements(
         &self,
         query: &PaymentQuery,
-        kind: Option<PostingKind>,
+        kind: Option<MovementKind>,
     ) -> Result<MovementPage, ClientError> {
         let kind = kind.map(|it| format!("kind={}&", it.name())).unwrap_or_default();
         self.transport.get_json(&format!("/v1/movements?{kind}{}", encode_payment_query(query)))
+    }
+
+    /// Fetches the movements that up to 1,000 transactions made, as these left them.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn transaction_movements(
+        &self,
+        locations: &[Location],
+    ) -> Result<TransactionMovements, ClientError> {
+        let at = locations.iter().map(|at| format!("{}-{}", at.height, at.position));
+        let path = format!("/v1/transaction-movements?at={}", Vec::from_iter(at).join(","));
+        let found: TransactionMovements = self.transport.get_json(&path)?;
+        let mismatch = || self.transport.bad_response("there is not one list per transaction");
+        Some(found).filter(|it| it.transactions.len() == locations.len()).ok_or_else(mismatch)
+    }
+
+    /// Fetches those of up to 256 schedules that exist.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn schedules(&self, ids: &[ScheduleId]) -> Result<Vec<ScheduleView>, ClientError> {
+        let ids = Vec::from_iter(ids.iter().map(ScheduleId::to_string));
+        self.transport.get_json(&format!("/v1/schedules?ids={}", ids.join(",")))
     }
 
     /// Fetches a hold with its status and timeline.

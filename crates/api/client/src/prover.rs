@@ -74,16 +74,22 @@ impl Prover {
         &self.genesis
     }
 
+    /// Returns a token by its symbol or number, if that needs no request.
+    #[must_use]
+    pub fn known_token(&self, name: &str) -> Option<ProvenToken> {
+        let number = name.parse().ok().map(TokenId);
+        self.cache().values().find(|it| Some(it.id) == number || it.symbol == name).cloned()
+    }
+
     /// Returns a token by its symbol or number. Only the first call for a token makes requests.
     ///
     /// # Errors
     /// Any [`ProveError`].
     pub fn token(&self, name: &str) -> Result<ProvenToken, ProveError> {
-        let number = name.parse().ok().map(TokenId);
-        let is_it = |token: &ProvenToken| Some(token.id) == number || token.symbol == name;
-        if let Some(token) = self.cache().values().find(|token| is_it(token)) {
-            return Ok(token.clone());
+        if let Some(token) = self.known_token(name) {
+            return Ok(token);
         }
+        let number = name.parse().ok().map(TokenId);
         let unknown = || ProveError::UnknownToken(name.chars().take(40).collect());
         let id = match number {
             Some(id) => id,
@@ -97,7 +103,7 @@ impl Prover {
             return Err(unknown());
         };
         let token = ProvenToken { id, symbol: record.symbol, decimals: record.decimals };
-        if !is_it(&token) {
+        if Some(id) != number && token.symbol != name {
             return Err(ProveError::Mismatch(format!("token {id} is {}", token.symbol)));
         }
         let mut cache = self.cache();

@@ -31,6 +31,14 @@ pub struct EventQuery {
     pub wait: bool,
 }
 
+impl EventQuery {
+    fn path(&self) -> String {
+        let Self { after, wallet, limit, wait } = self;
+        let wallet = wallet.map_or_else(String::new, |wallet| format!("&wallet={wallet}"));
+        format!("/v1/events?after={after}&limit={limit}&wait={wait}{wallet}")
+    }
+}
+
 impl Client {
     /// Returns a page of events.
     ///
@@ -38,10 +46,15 @@ impl Client {
     /// Any [`ClientError`]; `dropped` if the node no longer has the blocks, and `ledger_restored`
     /// if a restore has lost the block of `after`.
     pub fn events(&self, query: &EventQuery) -> Result<EventPage, ClientError> {
-        let EventQuery { after, wallet, limit, wait } = query;
-        let wallet = wallet.map_or_else(String::new, |wallet| format!("&wallet={wallet}"));
-        self.transport
-            .get_json(&format!("/v1/events?after={after}&limit={limit}&wait={wait}{wallet}"))
+        self.transport.get_json(&query.path())
+    }
+
+    /// Works like [`Self::events`], with the objects of each event in place of its entries.
+    ///
+    /// # Errors
+    /// See [`Self::events`].
+    pub fn events_with_objects(&self, query: &EventQuery) -> Result<EventPage, ClientError> {
+        self.transport.get_json(&(query.path() + "&objects=true"))
     }
 
     /// Subscribes to the events after `after`, or from now on if it is `None`.

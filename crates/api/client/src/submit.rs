@@ -10,6 +10,8 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::{Accept, RequestBody, TransportError};
+use borsh::BorshDeserialize as _;
+use kanjo_api::payments::TransactionMovements;
 use kanjo_api::retry::{Action, Event, NodeResponse, Submission, Verdict};
 use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, ErrorBody, SubmitOutcome, frames};
 use kanjo_types::stored::decode_signed;
@@ -61,12 +63,35 @@ impl Client {
     /// # Errors
     /// See [`Client::submit`].
     pub fn submit_frames(&self, frames: &[u8]) -> Result<BatchSubmitResponse, ClientError> {
+        self.submit_accepting(frames, Accept::Binary).map(|(response, _)| response)
+    }
+
+    /// Works like [`Client::submit_frames`], and also returns the movements of each transaction if
+    /// the node includes them. A gateway does not; see [`Client::transaction_movements`].
+    ///
+    /// # Errors
+    /// See [`Client::submit`].
+    pub fn submit_for_movements(
+        &self,
+        frames: &[u8],
+    ) -> Result<(BatchSubmitResponse, Option<TransactionMovements>), ClientError> {
+        self.submit_accepting(frames, Accept::Movements)
+    }
+
+    fn submit_accepting(
+        &self,
+        frames: &[u8],
+        accept: Accept,
+    ) -> Result<(BatchSubmitResponse, Option<TransactionMovements>), ClientError> {
         // A node refuses a malformed sequence as a whole.
         let ranges = frames::split(frames).unwrap_or_default();
-        let mut request = Request { client: self, frames, ranges, lost: None };
+        let mut request =
+            Request { client: self, frames, ranges, accept, lost: None, movements: None };
         let outcomes = request.run()?;
         self.transport.note_height(kanjo_api::retry::highest_block(&outcomes));
-        Ok(BatchSubmitResponse { outcomes })
+        // After a retry, the outcomes can be those of several responses.
+        let movements = request.movements.filter(|(answered, _)| *answered == outcomes);
+        Ok((BatchSubmitResponse { outcomes }, movements.map(|(_, it)| it)))
     }
 }
 
@@ -78,6 +103,9 @@ struct Request<'a> {
     client: &'a Client,
     frames: &'a [u8],
     ranges: Vec<Range<usize>>,
+    accept: Accept,
+    /// The latest outcomes that came with their movements.
+    movements: Option<(Vec<SubmitOutcome>, TransactionMovements)>,
     /// The error of the latest attempt that a node may have received.
     lost: Option<ClientError>,
 }
@@ -114,7 +142,7 @@ impl Request<'_> {
         let transport = &self.client.transport;
         let base = transport.base().to_owned();
         let content = RequestBody { media_type: BINARY_MEDIA_TYPE, bytes: self.frames };
-        let response = transport.post_once(PATH, content, Accept::Binary);
+        let response = transport.post_once(PATH, content, self.accept);
         let failure = match response.and_then(|bytes| self.decode(&bytes)) {
             Ok(outcomes) => {
                 if outcomes.iter().any(kanjo_api::retry::needs_another_node) {
@@ -149,14 +177,20 @@ impl Request<'_> {
         (event, Err(error))
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<Vec<SubmitOutcome>, TransportError> {
+    fn decode(&mut self, mut bytes: &[u8]) -> Result<Vec<SubmitOutcome>, TransportError> {
         let invalid = |why: &str| TransportError::Unknown(self.client.transport.bad_response(why));
-        let response: BatchSubmitResponse =
-            codec::from_bytes(bytes).map_err(|error| invalid(&error.to_string()))?;
-        if response.outcomes.len() != self.ranges.len() {
+        let response = BatchSubmitResponse::deserialize(&mut bytes);
+        let outcomes = response.map_err(|error| invalid(&error.to_string()))?.outcomes;
+        if outcomes.len() != self.ranges.len() {
             return Err(invalid("there is not one outcome per transaction"));
         }
-        Ok(response.outcomes)
+        if !bytes.is_empty() {
+            let movements = codec::from_bytes::<TransactionMovements>(bytes).ok();
+            let movements = movements.filter(|it| it.transactions.len() == outcomes.len());
+            let movements = movements.ok_or_else(|| invalid("bytes follow the outcomes"))?;
+            self.movements = Some((outcomes.clone(), movements));
+        }
+        Ok(outcomes)
     }
 
     /// Returns the id of the transaction at `position`, unless it is malformed.

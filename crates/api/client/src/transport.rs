@@ -10,6 +10,7 @@
 use crate::error::ClientError;
 use crate::tls::TlsConnector;
 use kanjo_api::events::{EventId, LAST_EVENT_ID_HEADER};
+use kanjo_api::payments::{MOVEMENTS_ENCODING, MOVEMENTS_HEADER};
 use kanjo_api::timeline::{LEDGER_RESTORED, TIMELINE_HEADER};
 use kanjo_api::{AT_LEAST_HEADER, BINARY_MEDIA_TYPE, ErrorBody};
 use kanjo_auth::challenge::{self, Challenge};
@@ -110,6 +111,8 @@ impl TransportError {
 pub(crate) enum Accept {
     Json,
     Binary,
+    /// Binary outcomes, followed by their movements.
+    Movements,
 }
 
 /// A request body and its media type.
@@ -207,6 +210,8 @@ pub(crate) struct Transport {
     /// Index of the current address, modulo the number of addresses. Only increases.
     current: Arc<AtomicUsize>,
     seen: Arc<Mutex<Seen>>,
+    /// The timeline that the latest response has named, to this transport or to a relative.
+    latest_timeline: Arc<Mutex<Option<u64>>>,
     /// Whether reads keep failing after a restore, rather than once.
     pub(crate) keeps_timeline: bool,
     pub(crate) limits: Limits,
@@ -258,6 +263,7 @@ impl Transport {
                 .collect(),
             current: Arc::default(),
             seen: Arc::default(),
+            latest_timeline: Arc::default(),
             keeps_timeline: false,
             limits,
         })
@@ -347,10 +353,22 @@ impl Transport {
         self.seen.lock().timeline
     }
 
+    pub(crate) fn latest_timeline(&self) -> Option<u64> {
+        *self.latest_timeline.lock()
+    }
+
+    /// Returns a transport that has seen no block, and stays on `timeline`, or else on the first
+    /// one that it sees.
+    pub(crate) fn on_timeline(&self, timeline: Option<u64>) -> Self {
+        let seen = Arc::new(Mutex::new(Seen { height: 0, timeline }));
+        Self { seen, keeps_timeline: true, ..self.clone() }
+    }
+
     /// Returns the timeline of a response, and remembers the first one.
     fn note_timeline(&self, response: &Response<Body>) -> Option<u64> {
         let timeline = response.headers().get(TIMELINE_HEADER)?.to_str().ok()?.parse().ok()?;
         self.seen.lock().timeline.get_or_insert(timeline);
+        *self.latest_timeline.lock() = Some(timeline);
         Some(timeline)
     }
 
@@ -468,9 +486,9 @@ impl Transport {
         content: RequestBody<'_>,
         accept: Accept,
     ) -> Result<Vec<u8>, TransportError> {
-        let accept = match accept {
+        let media_type = match accept {
             Accept::Json => "application/json",
-            Accept::Binary => BINARY_MEDIA_TYPE,
+            Accept::Binary | Accept::Movements => BINARY_MEDIA_TYPE,
         };
         self.skipping_witnesses(|address| {
             self.check_node(address).map_err(|failure| match failure {
@@ -478,7 +496,15 @@ impl Transport {
                 TransportError::Unknown(error) => TransportError::NotSent(error),
                 failure => failure,
             })?;
-            self.send(self.post(address, path).header("accept", accept), content)
+            let mut request = self.post(address, path).header("accept", media_type);
+            if accept == Accept::Movements {
+                request = request.header(MOVEMENTS_HEADER, MOVEMENTS_ENCODING);
+            }
+            // What was planned on one timeline must not be executed on another.
+            if let Some(timeline) = self.timeline().filter(|_| self.keeps_timeline) {
+                request = request.header(TIMELINE_HEADER, timeline);
+            }
+            self.send(request, content)
         })
     }
 

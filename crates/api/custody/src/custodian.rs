@@ -8,6 +8,7 @@ use kanjo_auth::audit::reader::{AuditError, AuditReader};
 use kanjo_auth::audit::signing::{DAY_MS, SignedEntry};
 use kanjo_auth::audit::writer::{AuditEvent, AuditLog, Durability, WriteTimeout};
 use kanjo_auth::now_ms;
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::{Hash, KeySignature, SignedTransaction, TransactionBody};
 use parking_lot::Mutex;
 use std::collections::btree_map::{BTreeMap, Entry};
@@ -24,6 +25,24 @@ pub struct Role<'a> {
     /// The only key of the transaction's author, and by default of each of its parties.
     pub key: &'a SigningKey,
 }
+
+/// A transaction to sign.
+pub struct SigningRequest<'a> {
+    /// For whom it is signed.
+    pub role: Role<'a>,
+    /// Each party signs with the key at its position, if there is one. A key signs once, however
+    /// many users it stands for.
+    pub party_keys: &'a [&'a SigningKey],
+    /// The transaction.
+    pub body: TransactionBody,
+    /// What it counts for in the role's limits.
+    pub assessment: &'a Assessment,
+    /// The tokens that it pays in. This must not block.
+    pub token_of: TokenLookup<'a>,
+}
+
+/// A signed transaction with its share of the daily total, or why there is none.
+pub type Signing = Result<(SignedTransaction, Charge), CustodyError>;
 
 /// A transaction was not signed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +64,14 @@ pub enum CustodyError {
 pub struct Charge {
     spending: Spending,
     entry: SignedEntry,
+}
+
+impl Charge {
+    /// Returns the id of the transaction.
+    #[must_use]
+    pub fn transaction(&self) -> kanjo_types::TransactionId {
+        self.entry.transaction
+    }
 }
 
 /// Signs transactions within limits, and logs them. The default keeps no log.
@@ -112,9 +139,9 @@ impl Custodian {
         role: Role<'_>,
         body: TransactionBody,
         token_of: TokenLookup<'_>,
-    ) -> Result<(SignedTransaction, Charge), CustodyError> {
-        let assessment = Assessment::of(&body.operations);
-        self.sign_assessed(role, &[], body, &assessment, token_of)
+    ) -> Signing {
+        let assessment = &Assessment::of(&body.operations);
+        self.sign_assessed(SigningRequest { role, party_keys: &[], body, assessment, token_of })
     }
 
     /// Checks that the role with this name and these limits could have a transaction signed now.
@@ -134,20 +161,35 @@ impl Custodian {
         totals.into_iter().try_for_each(|total| limits.check_day(total, token_of))
     }
 
-    /// Works like [`Custodian::sign`], but applies the limits to the caller's `assessment` of the
-    /// body. Each party signs with the key at its position in `party_keys`, if there is one. A key
-    /// signs once, however many users it stands for.
+    /// Works like [`Custodian::sign`], but applies the limits to the caller's assessment.
     ///
     /// # Errors
     /// See [`Custodian::sign`].
-    pub fn sign_assessed(
+    pub fn sign_assessed(&self, request: SigningRequest<'_>) -> Signing {
+        guaranteed(self.sign_all([request]).pop(), "each request has a result")
+    }
+
+    /// Signs each of `requests` like [`Custodian::sign_assessed`], and syncs the audit log once.
+    pub fn sign_all<'a>(
         &self,
-        role: Role<'_>,
-        party_keys: &[&SigningKey],
-        body: TransactionBody,
-        assessment: &Assessment,
-        token_of: TokenLookup<'_>,
-    ) -> Result<(SignedTransaction, Charge), CustodyError> {
+        requests: impl IntoIterator<Item = SigningRequest<'a>>,
+    ) -> Vec<Signing> {
+        let mut all: Vec<_> = requests.into_iter().map(|it| self.sign_unlogged(it)).collect();
+        let events = all.iter().flatten().map(|(_, it)| AuditEvent::Signed(it.entry.clone()));
+        // A payment that was submitted before it is logged would escape its limit after a crash.
+        if self.audit_log().is_some_and(|log| log.append_and_wait(events).is_err()) {
+            for signing in &mut all {
+                let Ok((_, charge)) = signing else { continue };
+                // The line may be lost, so it must not be undone in the log.
+                self.totals.lock().remove(&charge.spending);
+                *signing = Err(WriteTimeout.into());
+            }
+        }
+        all
+    }
+
+    fn sign_unlogged(&self, request: SigningRequest<'_>) -> Signing {
+        let SigningRequest { role, party_keys, body, assessment, token_of } = request;
         role.limits.check(assessment, token_of)?;
         let spending = Spending {
             role: role.name.to_owned(),
@@ -170,15 +212,7 @@ impl Custodian {
             kinds: assessment.kinds.clone(),
             paid: spending.paid.clone(),
         };
-        let event = AuditEvent::Signed(entry.clone());
-        let charge = Charge { spending, entry };
-        // A payment that was submitted before it is logged would escape its limit after a crash.
-        if let Some(Err(error)) = self.audit_log().map(|log| log.append_and_wait(event)) {
-            // The line may be lost, so it must not be undone in the log.
-            self.totals.lock().remove(&charge.spending);
-            return Err(error.into());
-        }
-        Ok((SignedTransaction { body, signatures }, charge))
+        Ok((SignedTransaction { body, signatures }, Charge { spending, entry }))
     }
 
     /// Removes a transaction from the daily total, once it is known to have had no effect.

@@ -17,7 +17,7 @@ pub mod pkcs11;
 mod policy;
 mod spending;
 
-pub use custodian::{Charge, Custodian, CustodyError, Role};
+pub use custodian::{Charge, Custodian, CustodyError, Role, Signing, SigningRequest};
 pub use kanjo_auth::audit::signing::TokenAmount;
 pub use kanjo_types::transaction::signing::{Kind, UnknownKind};
 pub use key::{KeySource, SigningKey, SigningKeyError};

@@ -2,7 +2,7 @@
 
 use crate::schema;
 use kanjo_types::label::LabelRecord;
-use kanjo_types::{Access, UserId, WalletId};
+use kanjo_types::{Access, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use utoipa::ToSchema;
@@ -64,6 +64,21 @@ pub struct WalletSummary {
     pub label: Option<LabelView>,
     /// Whether the wallet is closed.
     pub closed: bool,
+}
+
+/// A wallet with its owner.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WalletOwner {
+    /// Wallet id.
+    #[schema(value_type = schema::WalletId)]
+    pub wallet: WalletId,
+    /// The user who owns the wallet.
+    pub owner: UserSummary,
+    /// Whether the wallet is closed.
+    pub closed: bool,
+    /// The deposit tokens in which the wallet is paid, also by other banks.
+    #[schema(value_type = Vec<schema::TokenId>)]
+    pub banks: Vec<TokenId>,
 }
 
 /// A page of users.

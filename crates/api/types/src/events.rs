@@ -17,7 +17,9 @@ pub use details::{
     EventPaymentRequest, EventSchedule, EventType, EventWallet,
 };
 
+use crate::accounts::WalletOwner;
 use crate::journal::JournalEntry;
+use crate::payments::{HoldView, MovementView, PaymentRequestView, ScheduleView};
 use crate::schema;
 use crate::timeline::{join_cursor, split_cursor};
 use crate::zones::OrderUpdate;
@@ -220,6 +222,34 @@ pub struct Event {
     pub entries: Vec<JournalEntry>,
     /// Whether the next event is of the same transaction.
     pub continued: bool,
+    /// What the event is about, if the client has asked for that in place of `entries`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub objects: Option<Box<EventObjects>>,
+}
+
+/// The objects of an event as its transaction left them, so that a consumer asks nothing further.
+/// One whose block is pruned is missing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventObjects {
+    /// The movement that was made or declined. In the events of refunds and reversals, it is the
+    /// original payment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payment: Option<MovementView>,
+    /// The refund, in `payment.refunded` and `refund.declined`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refund: Option<MovementView>,
+    /// The hold. With a `hold_change`, it is as it is now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hold: Option<Box<HoldView>>,
+    /// The request, without its payment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payment_request: Option<Box<PaymentRequestView>>,
+    /// The schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Box<ScheduleView>>,
+    /// In `wallet.*` that wallet, and in `user.*` the user's first wallet, as they are now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<Box<WalletOwner>>,
 }
 
 impl Event {

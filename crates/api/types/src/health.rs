@@ -24,6 +24,13 @@ impl Problem {
     }
 }
 
+/// What needs attention at a Wallets Manager.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ManagerStatus {
+    /// The problems; empty if there is none.
+    pub problems: Vec<Problem>,
+}
+
 impl std::fmt::Display for Problem {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {}", self.code, self.message)

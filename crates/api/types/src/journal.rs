@@ -6,8 +6,9 @@
 //!
 //! A wallet's *booked* balance is the sum of its two accounts: held money is still its own.
 
-use crate::payments::{PaymentStatus, PaymentStep};
+use crate::payments::{MovementKind, PaymentStatus, PaymentStep};
 use crate::schema;
+use borsh::{BorshDeserialize, BorshSerialize};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kanjo_types::journal::{Account, Balances, JournalLine, Posting, PostingKind, Side};
@@ -107,7 +108,9 @@ impl AccountKind {
 }
 
 /// The label that a transaction gave to one of its operations.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
+)]
 pub struct PaymentLabel {
     /// The transaction's author, among whose payments the external id is unique.
     #[schema(value_type = schema::UserId)]
@@ -300,6 +303,10 @@ pub struct PaymentView {
     /// Payment id.
     #[schema(value_type = schema::PaymentId)]
     pub id: PaymentId,
+    /// Between banks, its id in the other bank's token.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    #[serde(default)]
+    pub other_id: Option<PaymentId>,
     /// The present status.
     pub status: PaymentStatus,
     /// The reason if the status is `failed`.
@@ -317,6 +324,8 @@ pub struct PaymentView {
     /// The rule that made the payment.
     #[schema(value_type = schema::PostingKind)]
     pub kind: PostingKind,
+    /// Its kind as a movement, which tells a Wallets Manager's top-ups and withdrawals apart.
+    pub movement_kind: MovementKind,
     /// Token id.
     #[schema(value_type = schema::TokenId)]
     pub token: TokenId,

@@ -131,6 +131,19 @@ pub enum SubmitOutcome {
     },
 }
 
+impl SubmitOutcome {
+    /// Returns the location of the transaction, if it has succeeded.
+    #[must_use]
+    pub fn success(&self) -> Option<kanjo_types::stored::Location> {
+        match *self {
+            Self::Recorded { height, position, result, .. } if result.is_ok() => {
+                Some(kanjo_types::stored::Location { height, position })
+            }
+            Self::Recorded { .. } | Self::Refused { .. } => None,
+        }
+    }
+}
+
 /// The outcomes of a batch of transactions, in submission order.
 #[derive(
     Debug, Clone, PartialEq, Eq, Serialize, Deserialize, BorshSerialize, BorshDeserialize, ToSchema,
@@ -243,20 +256,20 @@ pub struct BalanceView {
     pub symbol: String,
     /// Decimal places of the token.
     pub decimals: u8,
-    /// Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
-    #[schema(value_type = schema::Amount)]
+    /// Balance in the token's smallest unit, negative if the wallet is overdrawn. It can be spent
+    /// subject to the floor and any freezes.
+    #[schema(value_type = schema::SignedAmount)]
     #[serde(rename = "balance_minor")]
-    pub balance: Amount,
+    pub balance: SignedAmount,
     /// Amount on hold; not included in the balance.
     #[schema(value_type = schema::Amount)]
     #[serde(rename = "reserved_minor", default)]
     pub reserved: Amount,
-    /// Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
+    /// Amount by which the wallet is overdrawn, which the balance includes.
     #[schema(value_type = schema::Amount)]
     #[serde(rename = "overdraft_minor", default)]
     pub overdraft: Amount,
-    /// The booked balance, as on a statement: the balance and the amount on hold, less the
-    /// overdraft.
+    /// The booked balance, as on a statement: the balance and the amount on hold.
     #[schema(value_type = schema::SignedAmount)]
     #[serde(rename = "booked_minor")]
     pub booked: SignedAmount,
@@ -279,8 +292,7 @@ pub struct BalanceView {
     #[serde(default)]
     pub terms: Option<TermsView>,
     /// The wallet's category in the token's chart, if it is classified. If its normal side is
-    /// debit,
-    /// `overdraft` is its ordinary balance, and it can pay more than is `available`.
+    /// debit, `overdraft` is its ordinary balance, and it can pay more than is `available`.
     #[serde(default)]
     pub category: Option<books::CategoryView>,
     /// Version of the wallet state.

@@ -28,7 +28,7 @@ use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -283,26 +283,39 @@ impl AuditLog {
         }
     }
 
-    /// Queues an event and blocks until it is in the file.
+    /// Queues events and blocks until they are in the file. They share one sync.
     ///
     /// # Errors
     /// Returns [`WriteTimeout`] if the queue is full or the write takes too long.
-    pub fn append_and_wait(&self, event: AuditEvent) -> Result<(), WriteTimeout> {
+    pub fn append_and_wait(
+        &self,
+        events: impl IntoIterator<Item = AuditEvent>,
+    ) -> Result<(), WriteTimeout> {
         let (written, confirmation) = sync_channel(1);
-        self.enqueue(event, Some(written));
-        confirmation.recv_timeout(self.timeout).map_err(|_| WriteTimeout)
+        let (mut events, mut written) = (events.into_iter().peekable(), Some(written));
+        while let Some(event) = events.next() {
+            // Events are written in order, so the last one confirms them all.
+            if !self.enqueue(event, written.take_if(|_| events.peek().is_none())) {
+                return Err(WriteTimeout);
+            }
+        }
+        match written {
+            Some(_) => Ok(()),
+            None => confirmation.recv_timeout(self.timeout).map_err(|_| WriteTimeout),
+        }
     }
 
-    fn enqueue(&self, event: AuditEvent, written: Option<SyncSender<()>>) {
-        let Some(queue) = &self.queue else { return };
-        if let Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) =
-            queue.try_send(QueuedEvent { time_ms: now_ms(), event, written })
-        {
+    /// Returns whether the queue has taken the event.
+    fn enqueue(&self, event: AuditEvent, written: Option<SyncSender<()>>) -> bool {
+        let Some(queue) = &self.queue else { return false };
+        let is_queued = queue.try_send(QueuedEvent { time_ms: now_ms(), event, written }).is_ok();
+        if !is_queued {
             if self.state.lost.fetch_add(1, Ordering::Relaxed) == 0 {
                 tracing::error!("the audit log cannot keep up: events are being dropped");
             }
             self.state.set(Some("events are being dropped".to_owned()));
         }
+        is_queued
     }
 
     /// Returns the error that currently prevents events from being written, if any.
@@ -516,13 +529,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let log = AuditLog::open_with(dir.path(), 1, QUEUE_MAX).unwrap();
         for count in 2..20 {
-            assert_eq!(log.append_and_wait(AuditEvent::Start), Ok(()));
+            assert_eq!(log.append_and_wait([AuditEvent::Start]), Ok(()));
             assert_eq!(lines(dir.path()).len(), count);
         }
         // A directory at the path of the next file makes rotation fail.
         let next = reader::end(dir.path()).unwrap().file + 1;
         std::fs::create_dir(reader::path(dir.path(), next)).unwrap();
-        assert_eq!(log.append_and_wait(AuditEvent::Start), Err(WriteTimeout));
+        assert_eq!(log.append_and_wait([AuditEvent::Start]), Err(WriteTimeout));
     }
 
     #[test]

@@ -39,7 +39,7 @@ const UNAVAILABLE: PostingLabel = PostingLabel { label: None, is_unavailable: tr
 
 impl PostingLabel {
     /// Completes `own` with this inherited label. The labels of two authors are never mixed.
-    fn under(self, own: Option<Arc<PaymentLabel>>) -> Self {
+    pub(super) fn under(self, own: Option<Arc<PaymentLabel>>) -> Self {
         let label = match (own, self.label) {
             (Some(own), Some(inherited)) if own.namespace == inherited.namespace => {
                 let (own, mut merged) =
@@ -81,12 +81,13 @@ pub fn posting_labels<H: History>(
 ) -> Result<PostingLabels, H::Error> {
     let mut labels = PostingLabels::new();
     // Without this set, each operation that has no label would search the rest of the batch.
-    let labelled: BTreeSet<u32> = (body.operations.iter())
-        .filter_map(|operation| match operation.as_label()?.0 {
+    let labelled: Option<BTreeSet<u32>> = (wanted.len() > 1).then(|| {
+        let targets = body.operations.iter().filter_map(|it| match it.as_label()?.0 {
             LabelTarget::Operation(index) => Some(index),
             LabelTarget::User(_) | LabelTarget::Wallet(_) => None,
-        })
-        .collect();
+        });
+        targets.collect()
+    });
     let mut previous: Option<(&Posting, PostingLabel)> = None;
     for &number in wanted {
         let is_fee = postings.get(number as usize).is_some_and(|it| it.kind == PostingKind::Fee);
@@ -99,8 +100,9 @@ pub fn posting_labels<H: History>(
         let label = match previous.take().filter(|(other, _)| is_alike(other)) {
             Some((_, label)) => label,
             None => {
-                let index = labelled.get(&posting.operation);
-                let own = index.and_then(|index| own_label(history, body, *index));
+                let index = Some(posting.operation)
+                    .filter(|index| labelled.as_ref().is_none_or(|it| it.contains(index)));
+                let own = index.and_then(|index| own_label(history, body, index));
                 let inherited = inherited(history, entry, body, posting)?;
                 // Whoever pays a request is a stranger, and must not hide the payee's order number.
                 let yields = |own: &Arc<PaymentLabel>| {

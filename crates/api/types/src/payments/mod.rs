@@ -4,25 +4,34 @@
 //! payment's transaction and from its row in `refunds`, which is never retired.
 
 mod history;
+mod kind;
 mod labels;
-mod movements;
+mod movement;
 mod returns;
+mod transaction;
+mod views;
 
-pub use history::{
-    History, RowVersion, StoredTransaction, all_attempts, is_duplicate, is_signed_for, row_versions,
-};
+pub use history::{Accounts, History, RowVersion, UserVersion, row_versions};
+pub use kind::{KindFacts, MovementKind, TOP_UP_REFERENCE, UnknownKind, WITHDRAWAL_REFERENCE};
 pub use labels::{
     PostingLabel, PostingLabels, earlier_labels, item_label, labelled_item, posting_labels,
     row_of_item,
 };
-pub use movements::{MovementPage, MovementView};
+pub use movement::{Movement, treasury_of};
 pub use returns::{ReturnRow, Returns};
+pub use transaction::{StoredTransaction, all_attempts, is_duplicate, is_signed_for};
+pub use views::{
+    MOVEMENTS_ENCODING, MOVEMENTS_HEADER, MovementPage, MovementView, TRANSACTIONS_MAX,
+    TransactionMovements,
+};
 
 use crate::journal::{PaymentLabel, PaymentView};
 use crate::{TokenRef, schema};
+use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::{
-    Amount, PaymentId, PaymentRequestId, PendingId, TokenId, TransactionId, UserId, WalletId,
+    Amount, PaymentId, PaymentRequestId, PendingId, Record, TokenId, TransactionId, UserId,
+    WalletId,
 };
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Serialize};
@@ -33,7 +42,18 @@ use utoipa::{IntoParams, ToSchema};
 pub const PAYMENTS_PAGE_MAX: usize = 256;
 
 /// The present status of a payment or hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum PaymentStatus {
     /// The money is on hold.
@@ -90,12 +110,23 @@ impl FromStr for PaymentStatus {
     type Err = serde::de::value::Error;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
-        Self::deserialize(name.into_deserializer())
+        Deserialize::deserialize(name.into_deserializer())
     }
 }
 
 /// What happened to a payment or hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum PaymentStepKind {
     /// Money was put on hold, or added to it.
@@ -143,7 +174,18 @@ impl PaymentStepKind {
 }
 
 /// One step in the timeline of a payment or hold.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Serialize,
+    Deserialize,
+    BorshSerialize,
+    BorshDeserialize,
+    ToSchema,
+)]
 pub struct PaymentStep {
     /// What happened.
     pub kind: PaymentStepKind,
@@ -286,6 +328,19 @@ pub struct PaymentRequestView {
     pub label: Option<PaymentLabel>,
     /// The payment, if there is one that the client may read.
     pub payment: Option<PaymentView>,
+}
+
+/// A version of a schedule, with what only its first transaction says.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ScheduleView {
+    /// The row of `schedules`.
+    #[schema(value_type = schema::Record)]
+    pub record: Record,
+    /// The transaction that created the schedule; null if its block is not available.
+    #[schema(value_type = Option<schema::TransactionId>)]
+    pub transaction_id: Option<TransactionId>,
+    /// The schedule's label, if it has one that the client may read.
+    pub label: Option<PaymentLabel>,
 }
 
 /// The filters and the page of a list of payments or holds.

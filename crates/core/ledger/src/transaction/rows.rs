@@ -6,11 +6,12 @@ use crate::transaction::write_set::{UserWrite, WalletWrite, WriteKey};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work;
 use kanjo_types::invariant::guaranteed;
+use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::client::ClientRecord;
-use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, UserId, WalletId};
+use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, TransactionId, UserId, WalletId};
 
 /// How a new token is named and displayed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +37,23 @@ impl Transaction<'_> {
     pub(crate) fn sponsor_of(&self, id: &UserId) -> Option<UserId> {
         let write = self.writes.users.get(id).map(|write| write.sponsor);
         write.or_else(|| self.state.users().get(id).map(|row| row.sponsor))
+    }
+
+    /// Returns whether two users had the same keys before this transaction.
+    pub(crate) fn have_same_keys(&self, one: UserId, other: UserId) -> bool {
+        let [one, other] =
+            [one, other].map(|id| self.state.users().get(&id).map(|row| &row.access));
+        one.is_some() && one == other
+    }
+
+    /// Returns the transaction of the payment that an earlier operation has refunded, if it has.
+    pub(crate) fn refunded_by(&self, operation: u32) -> Option<TransactionId> {
+        let postings = &self.writes.postings;
+        let first = postings.get(postings.partition_point(|it| it.operation < operation))?;
+        match (first.operation == operation, first.kind, first.item) {
+            (true, PostingKind::Refund, Some(Item::Payment(paid))) => Some(paid.transaction),
+            _ => None,
+        }
     }
 
     /// Stages a new version of a user.

@@ -5,11 +5,11 @@
 //! - A label that a sponsor has set is changed only by that sponsor.
 
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::UserId;
 use kanjo_types::label::{ExternalIdRecord, Label, LabelRecord, LabelSubject, LabelTarget};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::{UserId, protocol};
 
 pub(crate) fn set_label(
     tx: &mut Transaction<'_>,
@@ -67,10 +67,24 @@ fn assign_external_id(
 ) -> OperationResult {
     let key = RowKey::external_id(subject.kind(), external_id, namespace);
     if let Some(Record::ExternalId(old)) = tx.auxiliary_record(Table::ExternalIds, key) {
-        return if old.subject == subject { Ok(()) } else { Err(ResultCode::ExternalIdTaken) };
+        let is_same = old.subject == subject || are_one_refund(tx, old.subject, subject);
+        return if is_same { Ok(()) } else { Err(ResultCode::ExternalIdTaken) };
     }
     let (external_id, links) = (external_id.to_owned(), Links::default());
     let record = ExternalIdRecord { namespace, external_id, links, subject };
     tx.put(record);
     Ok(())
+}
+
+/// Returns whether two operations of this transaction refund payments of one earlier transaction,
+/// such as the parts of a split. From protocol 2, they can share an external id, which names the
+/// first.
+fn are_one_refund(tx: &Transaction<'_>, first: LabelSubject, second: LabelSubject) -> bool {
+    let [first, second] = [first, second].map(|subject| match subject {
+        LabelSubject::Payment { transaction, operation } if transaction == tx.id() => {
+            tx.refunded_by(operation)
+        }
+        _ => None,
+    });
+    tx.follows(protocol::SECOND) && first.is_some() && first == second
 }

@@ -1,7 +1,8 @@
 //! Disclosure of failures: a result code must not tell a stranger who is frozen.
 //!
 //! The signers of a transaction are **strangers** to a user who did not sign it, unless each holds
-//! a role in the token. In a token that can have freezes, they get these codes:
+//! a role in the token or, from protocol 2, the author is its sponsor and has its keys. In a token
+//! that can have freezes, they get these codes:
 //!
 //! | cause | code |
 //! |---|---|
@@ -23,7 +24,7 @@ use kanjo_types::journal::PostingKind;
 use kanjo_types::money::{Role, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
-use kanjo_types::{TokenId, UserId, WalletId};
+use kanjo_types::{TokenId, UserId, WalletId, protocol};
 
 impl Transaction<'_> {
     fn are_strangers_to(&self, user: UserId, token: TokenId) -> bool {
@@ -31,7 +32,15 @@ impl Transaction<'_> {
             let holders = |role| role_assignment(self, Scope::Token(token), role);
             Role::TOKEN_ROLES.into_iter().filter_map(holders).any(|it| it.users.contains(&signer))
         };
-        !self.signed_by(&user) && !self.signers().all(is_officer)
+        !self.signed_by(&user) && !self.signers().all(is_officer) && !self.has_key_of(user)
+    }
+
+    /// Returns whether the author is the sponsor of `user` and has its keys, as a Wallets Manager
+    /// has those of its customers. It could then have signed for that user too.
+    pub(super) fn has_key_of(&self, user: UserId) -> bool {
+        self.follows(protocol::SECOND)
+            && self.sponsor_of(&user) == Some(self.author())
+            && self.have_same_keys(user, self.author())
     }
 
     /// Returns what the signers may learn of `code`, which says that `user` is frozen.

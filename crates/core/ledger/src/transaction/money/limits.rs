@@ -80,8 +80,10 @@ impl Transaction<'_> {
             let amounts = states.flat_map(|(balance, extra)| [balance, extra.reserved]);
             !fits(limit, amounts.chain([expected]))
         });
-        let is_deferred =
-            self.can_defer(posting) && !self.signed_by(&self.owner_of_actor(payee.wallet));
+        let owner = || self.owner_of_actor(payee.wallet);
+        let is_deferred = self.can_defer(posting)
+            && !self.signed_by(&owner())
+            && !(is_exceeded && self.has_key_of(owner()));
         if is_deferred {
             self.defer(ResultCode::BalanceLimit, is_exceeded);
         }
