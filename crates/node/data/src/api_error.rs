@@ -18,6 +18,8 @@ impl From<HistoryError> for ApiError {
                 (StatusCode::SERVICE_UNAVAILABLE, "archive_unavailable")
             }
             HistoryError::Read(ReadError::Dropped { .. }) => (StatusCode::GONE, "dropped"),
+            HistoryError::Behind(_) => (StatusCode::SERVICE_UNAVAILABLE, "index_behind"),
+            HistoryError::Index(error) => return index_error(error),
             HistoryError::Absent(_, Absence::Lost) => (StatusCode::GONE, "block_lost"),
             HistoryError::Absent(_, Absence::Unreachable) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "block_unavailable")

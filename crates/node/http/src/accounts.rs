@@ -11,13 +11,14 @@
 
 use super::access::Caller;
 use super::extract::Query;
-use super::lookup::{blocking, page_limit, unknown_cursor, wait_final, wait_indexed};
+use super::lookup::{blocking, page_limit, parse_list, unknown_cursor, wait_final, wait_indexed};
 use super::responses::TrackedReader;
 use super::{Api, ApiResult};
 use axum::Json;
 use axum::extract::State;
 use kanjo_api::accounts::{
-    ACCOUNTS_PAGE_MAX, AccountQuery, LabelView, UserPage, UserSummary, WalletPage, WalletSummary,
+    ACCOUNTS_PAGE_MAX, AccountQuery, LabelView, UserPage, UserSummary, WalletOwner, WalletPage,
+    WalletSummary,
 };
 use kanjo_api::schema;
 use kanjo_http::ApiError;
@@ -25,6 +26,7 @@ use kanjo_ledger::Ledger;
 use kanjo_ledger::state::table::{Row, Table as RowTable};
 use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::persist::index_keys::Group;
+use kanjo_node_data::query::items::wallet_owner;
 use kanjo_node_data::query::rows::LedgerRows;
 use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::record::{RowKey, Table};
@@ -274,4 +276,26 @@ pub(super) async fn wallets(
 ) -> ApiResult<WalletPage> {
     let (wallets, next_cursor) = list(api, caller, query).await?;
     Ok(Json(WalletPage { wallets, next_cursor }))
+}
+
+#[derive(Debug, serde::Deserialize)]
+pub(super) struct OwnersQuery {
+    wallets: String,
+}
+
+/// Returns some wallets with their owners. Those that do not exist are left out.
+#[utoipa::path(get, path = "/v1/wallet-owners", tag = "accounts", operation_id = "get_wallet_owners",
+    params(("wallets" = String, Query, description = "Up to 256 ids of wallets, separated by commas.")),
+    responses((status = 200, body = Vec<WalletOwner>, description = "The wallets.")))]
+pub(super) async fn owners(
+    State(api): State<Arc<Api>>,
+    Query(OwnersQuery { wallets }): Query<OwnersQuery>,
+) -> ApiResult<Vec<WalletOwner>> {
+    let wallets: Vec<WalletId> = parse_list(&wallets, ACCOUNTS_PAGE_MAX, "wallets")?;
+    let reader = api.reader.clone();
+    let find = move |wallet| wallet_owner(&reader.ledger.read(), wallet);
+    let found = blocking(move || Ok(wallets.into_iter().filter_map(find).unzip()));
+    let (owners, heights): (Vec<_>, Vec<_>) = found.await?;
+    wait_final(&api, heights.into_iter().max().unwrap_or(0)).await?;
+    Ok(Json(owners))
 }

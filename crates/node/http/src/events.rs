@@ -5,12 +5,10 @@
 //! - A stream reads its first page before it responds, so an id that cannot be resumed gets an
 //!   error status. A later failure ends the stream, and the client's next request gets the status.
 
-use super::access::Caller;
+use super::access::{Caller, forbidden};
 use super::extract::{Path, Query};
 use super::limits::run_blocking;
-use super::lookup::{
-    index_behind, page_limit, parse, unknown_wallet, wait_final, wait_indexed_up_to,
-};
+use super::lookup::{page_limit, parse, unknown_wallet, wait_final, wait_indexed_up_to};
 use super::stream::{self, check_reached, deliver, frame, last_event_id, progress, sse};
 use super::{Api, ApiResult};
 use axum::Json;
@@ -23,6 +21,7 @@ use kanjo_auth::Principal;
 use kanjo_http::ApiError;
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::api_error::index_error;
+use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::query::events::{EventScan, EventScanError};
 use kanjo_types::WalletId;
 use serde::Deserialize;
@@ -47,6 +46,7 @@ struct Subscription {
     client: Principal,
     wallet: Option<WalletId>,
     is_summary: bool,
+    has_objects: bool,
     /// The request field that holds the id to resume after.
     field: &'static str,
     events_max: usize,
@@ -60,13 +60,22 @@ impl Subscription {
             api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
         }
         let (events_max, bytes_max) = (PAGE_MAX, STREAM_BYTES_MAX);
-        let (client, is_summary) = (caller.0, false);
-        Ok(Self { api, client, wallet, is_summary, field: "after", events_max, bytes_max })
+        let (client, is_summary, has_objects) = (caller.0, false, false);
+        Ok(Self {
+            api,
+            client,
+            wallet,
+            is_summary,
+            has_objects,
+            field: "after",
+            events_max,
+            bytes_max,
+        })
     }
 
     async fn page(&self, after: EventId) -> Result<EventPage, ApiError> {
         let mut page = self.scan(after).await?;
-        if let Err(EventScanError::NotIndexed(height)) = page {
+        if let Err(EventScanError::History(HistoryError::Behind(height))) = page {
             wait_indexed_up_to(&self.api, height).await?;
             page = self.scan(after).await?;
         }
@@ -74,16 +83,24 @@ impl Subscription {
             EventScanError::History(error) => error.into(),
             EventScanError::UnknownEvent(_) => ApiError::bad_request(error.to_string(), self.field),
             EventScanError::Index(error) => index_error(&error),
-            EventScanError::NotIndexed(_) => index_behind(),
         })
     }
 
     async fn scan(&self, after: EventId) -> Result<Result<EventPage, EventScanError>, ApiError> {
-        let Self { api, client, wallet, is_summary, events_max, bytes_max, .. } = self.clone();
+        let Self { api, client, wallet, is_summary, has_objects, events_max, bytes_max, .. } =
+            self.clone();
         run_blocking(&SCANS, move || {
             let (reader, cache, viewer) = (&*api.reader, &api.event_blocks, client.viewer());
-            let scan =
-                EventScan { reader, cache, viewer, wallet, is_summary, events_max, bytes_max };
+            let scan = EventScan {
+                reader,
+                cache,
+                viewer,
+                wallet,
+                is_summary,
+                has_objects,
+                events_max,
+                bytes_max,
+            };
             Ok(scan.page(after))
         })
         .await
@@ -149,6 +166,8 @@ pub(super) struct PollQuery {
     wait: bool,
     #[serde(default)]
     summary: bool,
+    #[serde(default)]
+    objects: bool,
 }
 
 /// Returns a page of events, oldest first: what has happened to the payments, holds, schedules,
@@ -160,19 +179,29 @@ pub(super) struct PollQuery {
         ("limit" = Option<u64>, Query, minimum = 1, description = "Maximum number of events: 50 by default, and at most 1,000."),
         ("wait" = Option<bool>, Query, description = "Whether to wait up to a second if there is no block after `after`."),
         ("summary" = Option<bool>, Query, description = "Whether to return one event for each transaction: the first that moves \
-            money other than a fee, or else the first. `continued` then says that there are more of that sort.")),
+            money other than a fee, or else the first. `continued` then says that there are more of that sort."),
+        ("objects" = Option<bool>, Query, description = "Whether each event has its `objects` in place of `entries`, and fees have \
+            no events. It needs the scope `read-all`.")),
     responses((status = 200, body = EventPage, description = "The events."), (status = 404), (status = 410)))]
 pub(super) async fn poll(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Query(query): Query<PollQuery>,
 ) -> ApiResult<EventPage> {
+    if query.objects && !caller.reads_ledger() {
+        return Err(forbidden("The objects of events need the scope read-all.").field("objects"));
+    }
     let after = query.after.unwrap_or(EventId::START);
     check_reached(&api, after, "after").await?;
     let (events_max, bytes_max) = (page_limit(query.limit), POLL_BYTES_MAX);
     let subscription = Subscription::new(api, caller, query.wallet)?;
-    let subscription =
-        Subscription { events_max, bytes_max, is_summary: query.summary, ..subscription };
+    let subscription = Subscription {
+        events_max,
+        bytes_max,
+        is_summary: query.summary,
+        has_objects: query.objects,
+        ..subscription
+    };
     if query.wait && after.is_end_of_block() {
         let next = tokio::time::timeout(POLL_WAIT, wait_final(&subscription.api, after.height + 1));
         // A node that makes no blocks must not answer a loop of long polls at once.

@@ -129,6 +129,18 @@ pub(super) async fn read_final<T>(
     wait_final(api, newest).await.map(|()| found)
 }
 
+/// Parses up to `max` values that commas separate.
+pub(super) fn parse_list<T: FromStr<Err: Display>>(
+    text: &str,
+    max: usize,
+    field: &str,
+) -> Result<Vec<T>, ApiError> {
+    if text.split(',').count() > max {
+        return Err(ApiError::bad_request(format!("Ask for at most {max} at once."), field));
+    }
+    text.split(',').map(|it| parse(it, field)).collect()
+}
+
 pub(super) fn unknown_wallet() -> ApiError {
     ApiError::not_found("unknown_wallet", "There is no such wallet in the ledger.", "wallet")
 }

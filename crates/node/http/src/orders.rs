@@ -28,13 +28,13 @@ use kanjo_node_data::api_error::index_error;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::persist::index_keys;
 use kanjo_node_data::query::journal::token_unit;
-use kanjo_node_data::query::payments::PaymentDraft;
+use kanjo_node_data::query::payments::MovementDraft;
 use kanjo_node_data::query::transactions::TransactionReader;
 use kanjo_node_data::query::zones::{ZoneReader, clients};
 use kanjo_proof::file::ProofFile;
 use kanjo_proof::proof::Proof;
 use kanjo_store::index::{RowLocation, Subject};
-use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
 use kanjo_types::{ClientId, OrderId, Record, Table};
@@ -105,20 +105,21 @@ impl OrderVersion {
     fn payment(
         &self,
         history: &mut TransactionReader<'_>,
-    ) -> Result<Option<PaymentDraft>, ApiError> {
+    ) -> Result<Option<MovementDraft>, ApiError> {
         if self.order.status != OrderStatus::Settled {
             return Ok(None);
         }
         let (transaction, item) =
             (history.read(self.location())?, Some(Item::Order(self.order.id)));
-        let postings = (0..).zip(&transaction.postings).filter(|(_, it)| {
+        let settles = |it: &Posting| {
             it.kind == PostingKind::Order && it.item == item && it.to.wallet().is_some()
-        });
+        };
         // If a corrupt zone has used the id twice, the newest order counts, as in the index.
-        Ok(postings.last().and_then(|(number, it)| history.payment_draft(&transaction, number, it)))
+        let payment = transaction.movements().rfind(|it| settles(it.posting));
+        payment.map_or(Ok(None), |it| Ok(history.draft(&transaction, it)?))
     }
 
-    fn view(self, api: &Api, payment: Option<&PaymentDraft>) -> OrderView {
+    fn view(self, api: &Api, payment: Option<&MovementDraft>) -> OrderView {
         let (Self { order, version }, ledger) = (self, api.reader.ledger.read());
         let zone = clients(&ledger).find(|client| client.id == order.client);
         let unit = token_unit(&ledger, order.token);

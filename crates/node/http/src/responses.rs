@@ -158,14 +158,15 @@ impl<'a> TrackedReader<'a> {
         let frozen = freezes.iter().map(|freeze| freeze.direction).reduce(Direction::union);
         let extra = state.extra();
         let record = token.map(|token| &token.record);
+        let balances = Balances::new(state.balance, &extra);
         BalanceView {
             token: state.token,
             symbol: record.map(|record| record.symbol.clone()).unwrap_or_default(),
             decimals: record.map_or(0, |record| record.decimals),
-            balance: state.balance,
+            balance: balances.balance,
             reserved: extra.reserved,
             overdraft: extra.overdraft,
-            booked: booked_balance(Balances::new(state.balance, &extra)),
+            booked: booked_balance(balances),
             claims: extra.claims,
             available: available(state, policy, terms.as_ref()),
             frozen,

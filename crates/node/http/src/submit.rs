@@ -3,22 +3,26 @@
 use super::Api;
 use super::access::check_conditions;
 use super::duplicates::original_of;
-use super::limits::caller;
-use super::lookup::blocking;
-use super::lookup::wait_final;
+use super::limits::{caller, run_blocking};
+use super::lookup::{blocking, wait_final, wait_reached};
+use super::payment::movements_made;
 use super::{cluster, forward, passkey, readiness, replay, timeline};
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use kanjo_api::payments::{
+    MOVEMENTS_ENCODING, MOVEMENTS_HEADER, TRANSACTIONS_MAX, TransactionMovements,
+};
+use kanjo_api::retry::highest_block;
 use kanjo_api::submit::{Submitted, answer};
-use kanjo_api::{BatchSubmitResponse, SubmitOutcome, frames, schema};
+use kanjo_api::{BINARY_MEDIA_TYPE, BatchSubmitResponse, SubmitOutcome, frames, schema};
 use kanjo_auth::Principal;
-use kanjo_gateway::{Transactions, client_of, read_transactions};
+use kanjo_gateway::{ResponseFormat, Transactions, client_of, read_transactions};
 use kanjo_http::ApiError;
 use kanjo_http::QueryRules;
 use kanjo_http::server::Streamed;
-use kanjo_limits::{Permit, Reason, WAITED_TOO_LONG};
+use kanjo_limits::{FairSemaphore, Permit, Reason, WAITED_TOO_LONG};
 use kanjo_node_data::health::Health;
 use kanjo_node_engine::pipeline::submission::Submission;
 use kanjo_types::outcome::Refusal;
@@ -26,9 +30,12 @@ use kanjo_types::stored::{Location, author_of};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{SignedTransaction, TransactionBody, codec};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
+
+/// Limits the reads of movements. They do not queue with queries, since payments wait for them.
+static MOVEMENTS: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::per_four_cores(2));
 
 /// The JSON response to one transaction as JSON, or to binary frames.
 #[derive(utoipa::ToSchema)]
@@ -73,6 +80,8 @@ async fn read_and_run(api: &Arc<Api>, request: Request) -> Result<Response, ApiE
     let is_follower = forward::should_forward(api, request.headers());
     check_health(api, is_follower)?;
     let (client, caller) = client_of(&request);
+    let wants_movements = client.viewer().reads_ledger()
+        && request.headers().get(MOVEMENTS_HEADER).is_some_and(|it| it == MOVEMENTS_ENCODING);
     let (transactions, format) = match read_transactions(&caller, request).await {
         Ok(read) => read,
         Err(refused) => return Ok(refused),
@@ -90,11 +99,32 @@ async fn read_and_run(api: &Arc<Api>, request: Request) -> Result<Response, ApiE
         api.metrics.activity.record_submission(arrival.elapsed());
         api.metrics.submit_latency.observe(arrival.elapsed());
     }
+    if let (true, ResponseFormat::Binary, Ok(outcomes)) = (wants_movements, &format, &reply)
+        && let Some(movements) = Box::pin(movements(api, client, outcomes)).await
+    {
+        let bytes = codec::to_bytes(&(outcomes, movements));
+        return Ok(([(header::CONTENT_TYPE, BINARY_MEDIA_TYPE)], bytes).into_response());
+    }
     let original = match format.duplicate(&reply) {
         Some((body, outcome)) => original(api, body, outcome).await,
         None => None,
     };
     Ok(format.respond(&caller, reply, original).await)
+}
+
+/// Returns the movements of the transactions that succeeded, unless that fails or takes long. The
+/// outcomes must reach the client all the same.
+async fn movements(
+    api: &Api,
+    client: Principal,
+    outcomes: &[SubmitOutcome],
+) -> Option<TransactionMovements> {
+    let outcomes = Some(outcomes).filter(|it| it.len() <= TRANSACTIONS_MAX)?;
+    let (reader, locations) =
+        (api.reader.clone(), Vec::from_iter(outcomes.iter().map(SubmitOutcome::success)));
+    // A follower learns of the block a moment after the leader's answer.
+    wait_reached(api, highest_block(outcomes), MOVEMENTS_HEADER).await.ok()?;
+    run_blocking(&MOVEMENTS, move || movements_made(&reader, &client, &locations)).await.ok()
 }
 
 /// Returns the original of a duplicate, once its block is final on this node.

@@ -11,7 +11,9 @@ use super::error::{MirrorError, Result};
 use super::ledger::{DecodedBlock, OldBlocks};
 use super::records;
 use jiff::tz::TimeZone;
-use kanjo_api::payments::{PostingLabel, PostingLabels, Returns, StoredTransaction};
+use kanjo_api::payments::{
+    Movement, MovementKind, PostingLabel, PostingLabels, Returns, StoredTransaction,
+};
 use kanjo_sql_server::providers::logs::{self, LogCell};
 use kanjo_sql_server::providers::rows::TokenCache;
 use kanjo_sql_server::providers::values::Kind;
@@ -257,21 +259,16 @@ impl<'a> LogRows<'a> {
         let owner = |wallet| {
             self.payers.get(&wallet).filter(|it| it.1 <= transaction.at().height).map(|it| it.0)
         };
-        let listed = transaction.payments();
-        let listed: Vec<_> =
-            listed.filter(|it| payments::has_row(transaction, it.1, owner)).collect();
-        let labels = labels(history, transaction, &Vec::from_iter(listed.iter().map(|it| it.0)))?;
-        for (number, posting) in listed {
+        let listed =
+            Vec::from_iter(transaction.payments().filter(|it| payments::has_row(*it, owner)));
+        let labels =
+            labels(history, transaction, &Vec::from_iter(listed.iter().map(|it| it.number)))?;
+        for movement @ Movement { number, posting, .. } in listed {
             let label = labels.get(&number);
             let cell = payments::Cell {
-                transaction,
-                number,
-                posting,
-                returns: self
-                    .returns
-                    .get(&PaymentId { transaction: transaction.entry.record.id, posting: number })
-                    .copied()
-                    .unwrap_or_default(),
+                movement,
+                kind: MovementKind::Posting(posting.kind),
+                returns: self.returns.get(&movement.id()).copied().unwrap_or_default(),
                 label: label.and_then(|it| it.label.as_deref()),
                 unit: self.tokens.get(&posting.token),
                 zone: self.zone(posting.token),

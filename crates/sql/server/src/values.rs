@@ -11,6 +11,7 @@ use crate::error::{Result, SqlError};
 use crate::pg_catalog::oid;
 use crate::query::catalog::{Catalog, Relation};
 use kanjo_sql_engine::catalog::{self as engine, TableSchema};
+use kanjo_sql_engine::suffix::Suffix;
 use kanjo_sql_types::{
     Array, Date, Datum, FixedEnvironment, Interval, Json, Modifier, Numeric, Time, Timestamp, Type,
     io,
@@ -283,7 +284,8 @@ pub(crate) fn table_schema(relation: &Relation, catalog: &Catalog) -> TableSchem
         let not_null =
             !column.is_dropped() && (column.not_null || definition.key.contains(&position));
         let default = if column.is_visible() { default } else { engine::ColumnDefault::Null };
-        engine::Column { name: column.name.clone(), ty, modifier, not_null, default, suffix: None }
+        let suffix = Suffix::of_user_column(&column.name);
+        engine::Column { name: column.name.clone(), ty, modifier, not_null, default, suffix }
     };
     let index = |(constraint, key): (&Constraint, &UniqueKey)| engine::Index {
         name: constraint.name.clone(),

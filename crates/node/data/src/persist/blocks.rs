@@ -58,6 +58,12 @@ pub enum HistoryError {
     /// The snapshot that replaces a block cannot be read.
     #[error("snapshot: {0}")]
     Snapshot(Box<super::snapshot::SnapshotError>),
+    /// The answer depends on a block that is not final or not indexed yet.
+    #[error("block {0} is not final or not indexed yet; try again shortly")]
+    Behind(u64),
+    /// The index cannot be read.
+    #[error(transparent)]
+    Index(Box<kanjo_store::index::IndexError>),
     /// A pointer to a row version leads to a block that does not hold it.
     #[error("block {height} does not hold the row version that is referenced there")]
     NoSuchVersion {

@@ -7,6 +7,7 @@
 
 use borsh::BorshDeserialize as _;
 use kanjo_api::keys::split_key;
+use kanjo_api::payments::TOP_UP_REFERENCE;
 use kanjo_api::zones::order_payload;
 use kanjo_auth::policy::{Reach, Rows, Viewer};
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation, Subject};
@@ -316,6 +317,29 @@ pub fn find_references(
 /// all.
 pub(crate) fn failures(payer: Option<UserId>) -> Subject {
     subject(FAILURES, &Sha256::digest(codec::to_bytes(&payer)))
+}
+
+/// Returns the subject of the transactions that failed, and may have tried to top a wallet up.
+pub(crate) fn failed_top_ups(wallet: WalletId) -> Subject {
+    subject(FAILURES, &Sha256::digest(wallet.0))
+}
+
+/// Returns the index entry of an operation of a failed transaction, if it may be a top-up. Its
+/// customer does not sign that.
+pub(crate) fn failed_top_up_entry(entry: &Entry, operation: &Operation) -> Option<IndexEntry> {
+    let payee = match operation {
+        Operation::Issue { to, .. } => *to,
+        Operation::Transfer { to, reference, .. } if reference == TOP_UP_REFERENCE => *to,
+        _ => return None,
+    };
+    Some(IndexEntry::RowOfSubject {
+        subject: failed_top_ups(payee),
+        table: 0,
+        key: entry.record.id.0.0,
+        position: entry.record.position,
+        row: 0,
+        may_repeat: false,
+    })
 }
 
 /// Returns the author and the parties of a transaction, without decoding its other operations.

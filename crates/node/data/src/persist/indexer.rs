@@ -113,7 +113,7 @@ pub fn add_index_entries<'a>(
 ) -> u64 {
     let (mut payments, mut terms) = (0, TermList::default());
     for entry @ Entry { record, rows, .. } in entries {
-        let has_failed = !entry.result.is_ok();
+        let (has_failed, mut top_ups) = (!entry.result.is_ok(), Vec::new());
         let mut add_posting = |operation, kind: PostingKind, reference: &str| {
             payments += u64::from(kind.is_payment());
             index_items.extend(index_keys::reference_entry(reference, record.position, operation));
@@ -123,6 +123,9 @@ pub fn add_index_entries<'a>(
             let crossed: BTreeSet<_> = legs.map(|it| it.operation).collect();
             for (index, operation) in (0..).zip(operations(&entry.raw)) {
                 terms.add_operation(&operation, has_failed);
+                if has_failed {
+                    top_ups.extend(index_keys::failed_top_up_entry(entry, &operation));
+                }
                 if let Operation::Transfer { reference, .. } = &operation
                     && !has_failed
                     && !crossed.contains(&index)
@@ -134,6 +137,7 @@ pub fn add_index_entries<'a>(
             let stored = entry.stored_postings.iter().filter(|it| it.to.other_token().is_none());
             stored.for_each(|it| add_posting(it.operation, it.kind, &it.reference));
         }
+        index_items.append(&mut top_ups);
         terms.add_entry(entry);
         terms.drain_into(record.position, index_items);
         index_items.push(IndexEntry::Transaction { id: record.id.0.0, position: record.position });

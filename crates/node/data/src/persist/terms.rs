@@ -81,6 +81,8 @@ impl TermList {
                 .for_each(|it| self.add_posting(it));
             if let Some((LabelTarget::Operation(_), label)) = operation.as_label() {
                 self.0.extend(label.external_id.map(|id| Term::ExternalId(id).digest()));
+            } else if let Operation::Refund(refund) = operation {
+                self.add(Term::Original(refund.payment.transaction));
             }
         } else if let Operation::Action { evidence, .. }
         | Operation::ApproveAction { evidence, .. } = operation

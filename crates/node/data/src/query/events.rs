@@ -7,15 +7,17 @@
 //! - A scan returns every event up to the id that it reports, and its time and memory are bounded.
 
 use crate::persist::blocks::{BlockReader, HistoryError};
-use crate::persist::index_keys::{find_retired, find_schedule_id};
+use crate::persist::index_keys::find_schedule_id;
 use crate::query::facts::{Fact, Source};
 use crate::query::journal;
 use crate::query::reader::Reader;
-use crate::query::rows::{LedgerRows, RoleCache, WithRoleCache, newest_location};
+use crate::query::rows::{LedgerRows, RoleCache, WithRoleCache};
 use crate::query::transactions::TransactionReader;
 use kanjo_api::events::{Event, EventId, EventPage, EventType};
-use kanjo_api::journal::{JournalEntry, PaymentLabel};
-use kanjo_api::payments::{History as _, earlier_labels, item_label};
+use kanjo_api::journal::PaymentLabel;
+use kanjo_api::payments::{
+    History as _, StoredTransaction, earlier_labels, item_label, posting_labels,
+};
 use kanjo_auth::policy::{Rows as _, Viewer, token_of_row};
 use kanjo_store::index::IndexError;
 use kanjo_types::journal::Item;
@@ -83,8 +85,6 @@ pub enum EventScanError {
     UnknownEvent(EventId),
     #[error(transparent)]
     Index(#[from] IndexError),
-    #[error("The next event needs the index of block {0}.")]
-    NotIndexed(u64),
 }
 
 /// The events that one client reads, and the limits of a page of them.
@@ -96,15 +96,21 @@ pub struct EventScan<'a> {
     pub wallet: Option<WalletId>,
     /// Whether one event stands for each transaction.
     pub is_summary: bool,
+    /// Whether events have their objects in place of entries. The client must read the whole
+    /// ledger. A fee is then a member of its payment, and has no event.
+    pub has_objects: bool,
     pub events_max: usize,
     /// The page ends with the event that reaches about this size in JSON.
     pub bytes_max: usize,
 }
 
 fn event_bytes(event: &Event) -> usize {
-    let labels = event.entries.iter().filter_map(|entry| entry.label.as_ref());
-    let metadata_bytes: usize = labels.map(|label| codec::length(&label.metadata)).sum();
-    (1 + event.entries.len()) * ITEM_BYTES + metadata_bytes
+    let objects = event.objects.iter().flat_map(|it| [&it.payment, &it.refund]).flatten();
+    let labels = event.entries.iter().map(|it| &it.label).chain(objects.map(|it| &it.label));
+    let bytes = |label: &Option<PaymentLabel>| {
+        ITEM_BYTES + label.as_ref().map_or(0, |it| codec::length(&it.metadata))
+    };
+    ITEM_BYTES + labels.map(bytes).sum::<usize>()
 }
 
 /// Returns a label's external id, with its namespace.
@@ -139,7 +145,9 @@ impl EventScan<'_> {
             }
             for entry in block.entries.iter().skip(skipped) {
                 let found = match self.events_of(entry, end.timeline, after, &roles) {
-                    Err(EventScanError::NotIndexed(_)) if !events.is_empty() => break 'blocks,
+                    Err(EventScanError::History(HistoryError::Behind(_))) if !events.is_empty() => {
+                        break 'blocks;
+                    }
                     found => found?,
                 };
                 for event in found {
@@ -175,6 +183,10 @@ impl EventScan<'_> {
         }
         let (viewer, ledger) = (self.viewer, &*self.reader.ledger);
         let undecodable = |source| HistoryError::Decode { height: entry.record.height, source };
+        if self.has_objects {
+            let transaction = StoredTransaction::new(entry.clone()).map_err(undecodable)?;
+            return self.events_with_objects(&Arc::new(transaction), timeline, after);
+        }
         let body = decode_signed(&entry.raw).map_err(undecodable)?.0.body;
         let written = entry.rows.iter().map(|row| &row.record);
         if !viewer.reads_ledger()
@@ -187,15 +199,13 @@ impl EventScan<'_> {
             return Ok(Vec::new());
         }
         let source = Source { ledger, entry, body: &body, timeline };
-        let mut facts = self.select(source);
-        facts.retain(|fact| fact.event.id > after);
-        // A batch spans many pages. The one event too many tells the caller that the page is full.
-        facts.truncate(self.events_max.saturating_add(1));
+        let mut facts = self.page_of(source, after);
         if facts.is_empty() {
             return Ok(Vec::new());
         }
         let entries = journal::entries(self.reader, viewer, entry, &body)?;
-        self.add_external_ids(source, &entries, &mut facts)?;
+        let labels = entries.iter().filter_map(|it| Some((it.posting, it.label.as_ref()?)));
+        self.add_external_ids(source, &labels.collect(), &mut facts)?;
         let passes = |wallet| self.wallet.is_none() || wallet == self.wallet;
         let mut entries = entries.into_iter().filter(|it| passes(it.wallet)).peekable();
         let key = body.idempotency_key.as_ref().filter(|_| viewer.may_read_user(body.author));
@@ -207,10 +217,43 @@ impl EventScan<'_> {
         Ok(facts.into_iter().map(complete).collect())
     }
 
+    /// Works like [`Self::events_of`], with objects in place of entries.
+    fn events_with_objects(
+        &self,
+        transaction: &Arc<StoredTransaction>,
+        timeline: u64,
+        after: EventId,
+    ) -> Result<Vec<Event>, EventScanError> {
+        let StoredTransaction { entry, body, postings, .. } = &**transaction;
+        let source = Source { ledger: &self.reader.ledger, entry, body, timeline };
+        let mut facts = self.page_of(source, after);
+        let mut history =
+            TransactionReader::new(self.reader, self.viewer).after(transaction.clone());
+        let wanted = Vec::from_iter(facts.iter().filter_map(|it| it.labelled_posting));
+        let labels = posting_labels(&mut history, entry, body, postings, &wanted)?;
+        let labels = labels.iter().filter_map(|(number, it)| Some((*number, it.label.as_deref()?)));
+        self.add_external_ids(source, &labels.collect(), &mut facts)?;
+        let complete = |fact: Fact<'_>| {
+            let objects = Some(Box::new(history.objects(transaction, &fact)?));
+            Ok(Event { objects, idempotency_key: body.idempotency_key.clone(), ..fact.event })
+        };
+        facts.into_iter().map(complete).collect()
+    }
+
+    /// Returns those of the [selected](Self::select) facts after `after` that fit into a page.
+    fn page_of<'s>(&self, source: Source<'s>, after: EventId) -> Vec<Fact<'s>> {
+        let mut facts = self.select(source);
+        facts.retain(|fact| fact.event.id > after);
+        // A batch spans many pages. The one event too many tells the caller that the page is full.
+        facts.truncate(self.events_max.saturating_add(1));
+        facts
+    }
+
     /// Returns the facts that pass the filter, as far as the client may read them. It may know of
     /// their transaction.
     fn select<'s>(&self, source: Source<'s>) -> Vec<Fact<'s>> {
         let mut facts = source.facts();
+        facts.retain(|fact| !self.has_objects || fact.event.kind != EventType::FeeCharged);
         if let Some(wallet) = self.wallet {
             let owner = source.owner(wallet);
             facts.retain_mut(|Fact { event, .. }| {
@@ -272,11 +315,12 @@ impl EventScan<'_> {
         }
     }
 
-    /// Gives each fact the external id of its object, if the client may read it.
+    /// Gives each fact the external id of its object, if the client may read it. `labels` are
+    /// those of the postings that it reads.
     fn add_external_ids(
         &self,
         source: Source<'_>,
-        entries: &[JournalEntry],
+        labels: &BTreeMap<u32, &PaymentLabel>,
         facts: &mut [Fact<'_>],
     ) -> Result<(), EventScanError> {
         let of_operations = self.ids_of_operations(source);
@@ -287,7 +331,7 @@ impl EventScan<'_> {
         if let Some(height) = written
             && self.reader.store.index.indexed_height() < Some(height)
         {
-            return Err(EventScanError::NotIndexed(height));
+            return Err(HistoryError::Behind(height).into());
         }
         let mut history = TransactionReader::new(self.reader, self.viewer);
         for Fact { event, postings, labelled_posting, operation, original, item, .. } in facts {
@@ -295,9 +339,7 @@ impl EventScan<'_> {
                 // The client may read only the other leg of a payment between banks.
                 let numbers =
                     if postings.contains(&number) { postings.clone() } else { number..number + 1 };
-                let entry =
-                    entries.get(entries.partition_point(|it| it.posting < numbers.start))?;
-                external_id_of(entry.label.as_ref().filter(|_| numbers.contains(&entry.posting))?)
+                external_id_of(labels.range(numbers).next()?.1)
             });
             let of_operation =
                 || Some((of_operations.get(operation.as_ref()?)?.to_string(), event.author));
@@ -347,15 +389,7 @@ impl EventScan<'_> {
         history: &mut TransactionReader<'_>,
         id: PendingId,
     ) -> Result<Option<(String, UserId)>, EventScanError> {
-        let (table, key) = (Table::PendingPayments, RowKey::item(id.0));
-        let current = newest_location(&self.reader.ledger.read(), table, key);
-        let at = match current {
-            Some(at) if at.height > self.reader.tip().height => {
-                return Err(EventScanError::NotIndexed(at.height));
-            }
-            Some(at) => Some(at),
-            None => find_retired(&self.reader.store.index, table, key)?,
-        };
+        let at = history.newest_hold(id)?;
         let Some(newest) = at.map(|at| history.transaction(at)).transpose()?.flatten() else {
             return Ok(None);
         };

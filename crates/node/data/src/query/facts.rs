@@ -5,8 +5,8 @@
 //! - The facts and their order depend only on the ledger up to the transaction: not on the client,
 //!   nor on rows that were written or retired later.
 //! - Every posting belongs to exactly one fact, in order, and a fact has at most two.
-//! - A failed transaction concerns only wallets whose owners signed it, because anyone can name
-//!   any wallet in one.
+//! - A failed transaction concerns only wallets whose owners signed it, or for an issuance their
+//!   sponsors, because anyone can name any wallet in one.
 //! - A duplicate declines nothing, because an earlier transaction has paid its order.
 
 use crate::query::rows::newest_location;
@@ -42,6 +42,8 @@ pub(crate) struct Fact<'a> {
     pub event: Event,
     /// The numbers of the postings whose entries it carries.
     pub postings: Range<u32>,
+    /// The number of the movement that was made or declined, unless the event names its id.
+    pub movement: Option<u32>,
     /// The posting whose entries have the label of its object.
     pub labelled_posting: Option<u32>,
     /// The operation whose label applies otherwise.
@@ -146,11 +148,13 @@ impl<'a> Source<'a> {
             order: None,
             entries: Vec::new(),
             continued: false,
+            objects: None,
         };
         let operation = *failed_operation;
         Fact {
             event,
             postings: 0..0,
+            movement: None,
             labelled_posting: None,
             operation,
             original: None,
@@ -430,6 +434,7 @@ impl<'a> FactList<'a> {
             _ => {
                 let fact = self.add(kind, None);
                 fact.event.movement = Some(movement(posting));
+                fact.movement = Some(numbers.start);
                 fact.event.payment = refunds.map(|it| refunded_payment(it, posting));
                 fact
             }
@@ -552,7 +557,8 @@ impl<'a> FactList<'a> {
                 self.add_schedule(EventType::ScheduleCreated, row, it).operation = Some(*index);
             }
             if is_run && !result.is_ok() {
-                self.add_schedule(EventType::ScheduleBounced, row, it).event.result = result;
+                let fact = self.add_schedule(EventType::ScheduleBounced, row, it);
+                (fact.event.result, fact.movement) = (result, Some(0));
             }
             match it.status {
                 ScheduleStatus::Ended | ScheduleStatus::Stopped => {
@@ -731,20 +737,37 @@ impl<'a> FactList<'a> {
     /// Adds a fact for each request to pay in a failed transaction. All of them are declined,
     /// whichever operation failed.
     fn add_requests(&mut self) {
-        let attempts = all_attempts(&self.source.body.operations);
-        let mut payments = attempts.iter().filter(|it| it.kind.is_payment()).peekable();
+        let all = all_attempts(&self.source.body.operations);
+        let mut attempts = (0..).zip(&all).peekable();
         for (index, operation) in self.source.operations() {
+            let is_own =
+                |(_, it): &(u32, &Posting)| it.operation == index && it.kind != PostingKind::Issue;
             if let Some(fact) = self.add_request(index, operation) {
                 fact.operation = Some(index);
+                fact.movement = attempts.peek().filter(|it| is_own(it)).map(|(number, _)| *number);
             }
-            while let Some(posting) = payments.next_if(|it| it.operation == index) {
-                let payer = posting.from.wallet();
+            while let Some((number, posting)) = attempts.next_if(is_own) {
+                let payer = posting.from.wallet().filter(|_| posting.kind.is_payment());
                 if let Some(fact) =
                     payer.and_then(|it| self.add_declined(EventType::PaymentDeclined, it))
                 {
                     (fact.event.payment, fact.operation) = (payment(None, posting), Some(index));
+                    fact.movement = Some(number);
                 }
             }
+        }
+        attempts.for_each(|(number, posting)| self.add_declined_issuance(number, posting));
+    }
+
+    /// Adds the fact of an issuance that the sponsor of its payee has signed, such as a top-up.
+    fn add_declined_issuance(&mut self, number: u32, posting: &Posting) {
+        let (source, payee) = (self.source, posting.to.wallet());
+        let owner = payee.and_then(|wallet| source.owner(wallet));
+        let sponsor = owner.and_then(|id| Some(source.ledger.read().users().get(&id)?.sponsor));
+        if is_signed_for(source.body, sponsor) {
+            let fact = self.add(EventType::FundsDeclined, None).concerns(payee);
+            fact.event.movement = Some(movement(posting));
+            (fact.movement, fact.operation) = (Some(number), Some(posting.operation));
         }
     }
 

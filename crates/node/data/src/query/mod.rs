@@ -2,10 +2,13 @@
 
 pub mod accruals;
 pub mod ethereum;
+mod event_objects;
 pub mod events;
 pub mod facts;
 pub mod history;
 pub mod holders;
+pub mod holds;
+pub mod items;
 pub mod journal;
 pub mod lost_rows;
 pub mod memberships;

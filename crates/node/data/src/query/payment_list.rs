@@ -8,7 +8,7 @@
 //! | failed, refunded or reversed payments; holds | the index, which has only these |
 //! | the payments of a wallet | the version chains of its states |
 //! | the payments of a schedule | its versions |
-//! | the failed payments with an external id | the inverted index |
+//! | the failed payments with an external id; a customer's withdrawals | the inverted index |
 //! | all payments | the blocks |
 //!
 //! # Invariants
@@ -20,22 +20,25 @@
 use crate::persist::blocks::HistoryError;
 use crate::persist::index_keys::{self, VERSION_STRIDE, find_state_version};
 use crate::persist::terms;
-use crate::query::payments::PaymentDraft;
+use crate::query::payments::MovementDraft;
 use crate::query::reader::Reader;
 use crate::query::state_history::ScanError;
 use crate::query::transactions::TransactionReader;
 use kanjo_api::feed::Term;
 use kanjo_api::history::VersionLink;
-use kanjo_api::payments::{History as _, PaymentStatus, StoredTransaction};
+use kanjo_api::payments::{
+    Accounts as _, History as _, Movement, MovementKind, PaymentStatus, StoredTransaction,
+    treasury_of,
+};
 use kanjo_ledger::state::table::Row as _;
 use kanjo_store::index::{RowLocation, Subject};
 use kanjo_store::log::ReadError;
-use kanjo_types::journal::{Item, Posting, PostingKind};
+use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
@@ -61,14 +64,16 @@ pub struct Filter {
     pub wallet: Option<WalletId>,
     pub token: Option<TokenId>,
     pub status: Option<PaymentStatus>,
-    pub kind: Option<PostingKind>,
+    pub kind: Option<MovementKind>,
     /// Whether all movements of money are listed, or only payments.
     pub has_all_movements: bool,
     pub time_ms: Range<u64>,
     pub amount: RangeInclusive<u128>,
-    /// The author and the external id of a failed payment.
+    /// The author of a failed payment or, with `external_id`, the user who gave that.
     pub author: Option<UserId>,
     pub external_id: Option<String>,
+    /// The payments with that id. Their refunds match too, even with an id of their own.
+    pub refunded: Vec<Item>,
     /// The hold, bundle, request or schedule that made it.
     pub item: Option<Item>,
     /// Whether the client reads the list only as an officer of `token`. It must then not page
@@ -89,6 +94,7 @@ impl Default for Filter {
             amount: 0..=u128::MAX,
             author: None,
             external_id: None,
+            refunded: Vec::new(),
             item: None,
             is_by_role: false,
         }
@@ -110,12 +116,9 @@ impl Filter {
             && self.time_ms.contains(&time_ms)
     }
 
-    /// Returns the postings of a transaction that a list examines, with their numbers.
-    pub fn candidates<'a>(&self, transaction: &'a StoredTransaction) -> Vec<(u32, &'a Posting)> {
-        match self.has_all_movements {
-            true => transaction.movements().collect(),
-            false => transaction.payments().collect(),
-        }
+    /// Returns the movements of a transaction that a list examines.
+    pub fn candidates<'a>(&self, transaction: &'a StoredTransaction) -> Vec<Movement<'a>> {
+        transaction.movements().filter(|it| self.has_all_movements || it.is_payment()).collect()
     }
 
     /// Returns whether a hold can match. Its refunds and reversals are not known yet.
@@ -195,9 +198,9 @@ impl Bounds {
     }
 }
 
-/// A scan of one list of the index.
+/// A scan of lists of the index, merged.
 pub struct IndexScan {
-    subject: Subject,
+    subjects: Vec<Subject>,
     table: u8,
     bounds: Bounds,
     /// The height from which the list is complete.
@@ -209,14 +212,23 @@ pub struct IndexScan {
 impl IndexScan {
     /// Begins a scan of one of a subject's lists.
     pub fn new(subject: Subject, table: u8, bounds: Bounds, complete_from: u64) -> Self {
-        Self { subject, table, bounds, complete_from, ahead: Vec::new() }
+        Self { subjects: vec![subject], table, bounds, complete_from, ahead: Vec::new() }
     }
 
     fn next(&mut self, reader: &Reader) -> Result<Option<(RowLocation, [u8; 32])>, ScanError> {
-        let Self { subject, table, bounds: Bounds { before, floor }, .. } = *self;
+        let Self { table, bounds: Bounds { before, floor }, .. } = *self;
         if self.ahead.is_empty() {
-            self.ahead = reader.store.index.rows_of(&subject, table, INDEX_BATCH, Some(before))?;
-            self.ahead.reverse();
+            let mut found = BTreeMap::new();
+            for subject in &self.subjects {
+                found.extend(reader.store.index.rows_of(
+                    subject,
+                    table,
+                    INDEX_BATCH,
+                    Some(before),
+                )?);
+            }
+            let older = found.len().saturating_sub(INDEX_BATCH);
+            self.ahead = found.into_iter().skip(older).collect();
         }
         match self.ahead.pop().filter(|(item, _)| item.height >= floor) {
             Some(entry) => {
@@ -342,9 +354,9 @@ impl VersionScan {
     }
 }
 
-/// The transactions that the inverted index lists under one term, newest first.
+/// The transactions that the inverted index lists under any of some terms, newest first.
 pub struct TermScan {
-    term: u64,
+    terms: Vec<u64>,
     before: RowLocation,
     /// The blocks that have not been searched yet.
     heights: RangeInclusive<u64>,
@@ -354,10 +366,11 @@ pub struct TermScan {
 
 impl TermScan {
     /// Begins a scan of the blocks that the index has.
-    pub fn new(reader: &Reader, term: Term<'_>, Bounds { before, floor }: Bounds) -> Self {
+    pub fn new(reader: &Reader, terms: &[Term<'_>], Bounds { before, floor }: Bounds) -> Self {
         let indexed = reader.store.index.indexed_height().unwrap_or(0);
         let heights = floor.max(1)..=before.height.min(indexed).min(reader.tip().height);
-        Self { term: term.digest(), before, heights, ahead: Vec::new() }
+        let terms = terms.iter().map(|term| term.digest()).collect();
+        Self { terms, before, heights, ahead: Vec::new() }
     }
 
     fn next(
@@ -376,7 +389,7 @@ impl TermScan {
             if from > to {
                 return Ok(None);
             }
-            let page = terms::search(&history.reader.store, &[self.term], from, to, true)?;
+            let page = terms::search(&history.reader.store, &self.terms, from, to, true)?;
             let Some(locations) = page.locations else { return Ok(None) };
             let first = page.heights.0;
             (self.heights, self.ahead) = (from..=first - 1, locations);
@@ -405,12 +418,13 @@ impl Source {
     /// Chooses the source for a filter. `states` are the final states of its wallet, and the index
     /// is complete from the height `complete_from`.
     pub fn new(
-        reader: &Reader,
+        history: &mut TransactionReader<'_>,
         filter: &Filter,
         cursor: Option<Place>,
         states: &[(TokenId, u64, Location)],
         complete_from: u64,
     ) -> Result<Self, ScanError> {
+        let reader = history.reader;
         if filter.status.is_some_and(PaymentStatus::is_returned) && !filter.is_by_role {
             // Money can go back long after the period.
             let bounds = Bounds::new(reader, &(filter.time_ms.start..u64::MAX), cursor)?;
@@ -418,10 +432,23 @@ impl Source {
             return Ok(Self::Returns(IndexScan::new(subject, 0, bounds, complete_from)));
         }
         let bounds = Bounds::new(reader, &filter.time_ms, cursor)?;
+        // Anyone can add to these terms and lists, so only a reader of the whole ledger uses them.
+        let reads_ledger = history.viewer.reads_ledger();
         if filter.status == Some(PaymentStatus::Failed) {
-            let owner = |wallet| reader.ledger.read().wallets().get(&wallet).map(|row| row.owner);
-            let subject = index_keys::failures(filter.wallet.and_then(owner).or(filter.author));
-            return Ok(Self::Failures(IndexScan::new(subject, 0, bounds, complete_from)));
+            let owner = filter.wallet.and_then(|wallet| history.owner(wallet));
+            let subject = index_keys::failures(owner.or(filter.author));
+            let mut scan = IndexScan::new(subject, 0, bounds, complete_from);
+            let payee = filter.wallet.filter(|_| reads_ledger && filter.has_all_movements);
+            scan.subjects.extend(payee.map(index_keys::failed_top_ups));
+            return Ok(Self::Failures(scan));
+        }
+        // A merchant is paid far more often than it pays.
+        if let (Some(wallet), Some(MovementKind::Withdrawal)) = (filter.wallet, filter.kind)
+            && reads_ledger
+            && complete_from <= 1
+            && treasury_of(history, reader.chain(), wallet)?.is_some()
+        {
+            return Ok(Self::Terms(TermScan::new(reader, &[Term::Payer(wallet)], bounds)));
         }
         Ok(match filter.wallet {
             Some(wallet) => Self::Wallet(WalletScan::new(reader, wallet, states, bounds)?),
@@ -471,43 +498,41 @@ impl Source {
 }
 
 impl TransactionReader<'_> {
-    /// Returns the draft of a payment if it matches.
+    /// Returns the draft of a movement of `transaction` if it matches.
     pub fn matching_draft(
         &mut self,
         filter: &Filter,
         transaction: &Arc<StoredTransaction>,
-        number: u32,
-        posting: &Posting,
-    ) -> Result<Option<PaymentDraft>, HistoryError> {
-        let has_terms = |it: &Posting| {
+        movement: Movement<'_>,
+    ) -> Result<Option<MovementDraft>, HistoryError> {
+        let has_terms = |Movement { posting: it, .. }: Movement<'_>| {
             let wallets = [it.from.wallet(), it.to.wallet()];
             filter.has_terms(wallets, it.token, it.amount, transaction.entry.record.time_ms)
         };
-        // A run of a schedule has no author of its own.
-        let author = match transaction.entry.rows.first().map(|row| &row.record) {
-            Some(Record::Schedule(schedule)) => schedule.payer,
-            _ => transaction.body.author,
-        };
         // A fee is a part of its payment, so only a list of fees has it.
-        if filter.kind.map_or(posting.kind == PostingKind::Fee, |it| it != posting.kind)
-            || !has_terms(posting)
-            || self.yields_to_other_leg(transaction, number, posting, has_terms)
+        if (filter.kind.is_none() && movement.posting.kind == PostingKind::Fee)
+            || !has_terms(movement)
+            || self.yields_to_other_leg(movement, has_terms)
             || transaction.failure.is_some() != (filter.status == Some(PaymentStatus::Failed))
-            || filter.author.is_some_and(|it| it != author)
-            || filter.item.is_some_and(|it| Some(it) != posting.item)
+            || filter.external_id.is_none()
+                && filter.author.is_some_and(|it| it != movement.author())
+            || filter.item.is_some_and(|it| Some(it) != movement.posting.item)
+            || (filter.kind.is_some() && filter.kind != Some(movement.kind(self)?))
         {
             return Ok(None);
         }
         if filter.external_id.is_some() {
-            let label = self.label(transaction, number)?.label;
-            if label.is_none_or(|label| label.external_id != filter.external_id) {
+            let label = movement.label(self)?.label;
+            let is_named = label.is_some_and(|label| {
+                label.external_id == filter.external_id
+                    && filter.author.is_none_or(|author| author == label.namespace)
+            });
+            let refunded = movement.item().filter(|it| filter.refunded.contains(it));
+            if !is_named && refunded.is_none() {
                 return Ok(None);
             }
         }
-        let draft = match filter.has_all_movements {
-            true => self.movement_draft(transaction, number, posting),
-            false => self.payment_draft(transaction, number, posting),
-        };
+        let draft = self.draft(transaction, movement)?;
         Ok(draft.filter(|it| filter.status.is_none_or(|status| status == it.view.status)))
     }
 
@@ -518,7 +543,7 @@ impl TransactionReader<'_> {
         filter: &Filter,
         cursor: Option<Place>,
         limit: usize,
-    ) -> Result<(Vec<PaymentDraft>, Option<Place>), ScanError> {
+    ) -> Result<(Vec<MovementDraft>, Option<Place>), ScanError> {
         let (mut drafts, mut last, mut examined) = (Vec::new(), None, 0);
         while last.is_none() || (examined < EXAMINED_MAX && self.read_bytes < READ_BYTES_MAX) {
             let (item, transaction) = match source.next(self) {
@@ -530,23 +555,21 @@ impl TransactionReader<'_> {
             };
             examined += 1;
             if let Some(transaction) = &transaction {
-                let is_due = |(posting, it): &(u32, &Posting)| {
-                    cursor.is_none_or(|cursor| Place { item, posting: *posting } < cursor)
-                        && self.may_read_posting(transaction, it)
+                let is_due = |it: &Movement<'_>| {
+                    cursor.is_none_or(|cursor| Place { item, posting: it.number } < cursor)
+                        && self.may_read_movement(*it)
                 };
-                let mut payments = filter.candidates(transaction);
-                payments.retain(is_due);
-                examined += payments.len().saturating_sub(1);
-                for (number, posting) in payments.into_iter().rev() {
-                    if let Some(draft) =
-                        self.matching_draft(filter, transaction, number, posting)?
-                    {
+                let mut movements = filter.candidates(transaction);
+                movements.retain(is_due);
+                examined += movements.len().saturating_sub(1);
+                for movement in movements.into_iter().rev() {
+                    if let Some(draft) = self.matching_draft(filter, transaction, movement)? {
                         if drafts.len() == limit {
                             return Ok((drafts, last));
                         }
                         drafts.push(draft);
                     }
-                    last = Some(Place { item, posting: number });
+                    last = Some(Place { item, posting: movement.number });
                 }
             }
             last = Some(Place { item, posting: 0 });

@@ -1,4 +1,4 @@
-//! Views of payments and holds, with their status and timeline.
+//! Views of movements, with their status and timeline.
 //!
 //! A view is built in two steps. Its *draft* has the status, which comes from the current rows.
 //! Once those are final, their versions are read from the log for the timeline.
@@ -9,83 +9,32 @@ use crate::query::transactions::TransactionReader;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::PaymentView;
 use kanjo_api::payments::{
-    HoldView, PaymentStatus, PaymentStep, PaymentStepKind, PostingLabel, ReturnRow, Returns,
-    RowVersion, StoredTransaction, posting_labels, row_versions,
+    Movement, MovementView, PaymentStepKind, ReturnRow, Returns, StoredTransaction,
 };
 use kanjo_ledger::state::table::Row as _;
-use kanjo_types::journal::{Item, Posting, PostingKind};
-use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
-use kanjo_types::record::{RowKey, TokenRecord};
-use kanjo_types::stored::Location;
-use kanjo_types::{Amount, PaymentId, PendingId, Record, Table, WalletId};
+use kanjo_types::journal::{Item, PostingKind};
+use kanjo_types::record::RowKey;
+use kanjo_types::stored::{Location, Row};
+use kanjo_types::{PaymentId, Record, Table};
 use std::sync::Arc;
 
-/// A payment without its label and timeline.
+/// A movement without its label and timeline.
 #[expect(missing_docs, reason = "names and types describe the rest")]
-pub struct PaymentDraft {
-    pub view: PaymentView,
+pub struct MovementDraft {
+    pub view: MovementView,
     pub transaction: Arc<StoredTransaction>,
     pub row: ReturnRow,
-    /// The wallets that the money left and entered. If there is only one, `view` has it twice.
-    pub sides: [Option<WalletId>; 2],
 }
 
-/// A hold whose timeline lacks the refunds and reversals of its captures.
-#[expect(missing_docs, reason = "names and types describe the rest")]
-pub struct HoldDraft {
-    pub view: HoldView,
-    pub captures: Vec<PaymentDraft>,
-}
-
-fn is_whole(versions: &[RowVersion]) -> bool {
-    versions.first().is_some_and(|oldest| oldest.record.version() <= 1)
-}
-
-fn sum(amounts: impl Iterator<Item = Amount>) -> Amount {
-    Amount(amounts.fold(0, |sum: u128, amount| sum.saturating_add(amount.0)))
-}
-
-/// Returns the postings with which a transaction captured a hold. A payment between banks has two.
-fn captures(
-    transaction: &StoredTransaction,
-    id: PendingId,
-) -> impl Iterator<Item = (u32, &Posting)> {
-    transaction.payments().filter(move |(_, it)| it.item == Some(Item::Pending(id)))
-}
-
-/// Returns the steps that these versions of a hold made.
-fn hold_steps(versions: &[RowVersion]) -> Vec<PaymentStep> {
-    let (mut steps, mut previous) = (Vec::new(), None::<&PendingRecord>);
-    for RowVersion { record, transaction } in versions {
-        let Record::Pending(hold) = record else { continue };
-        // Without its predecessor, a version shows only its captures and its end.
-        let unknown = if record.version() <= 1 { Amount::ZERO } else { hold.amount };
-        let (before, expires_ms) =
-            previous.map_or((unknown, hold.expires_ms), |it| (it.amount, it.expires_ms));
-        let paid = captures(transaction, hold.id).filter(|(_, it)| it.token == hold.token);
-        let paid = sum(paid.map(|(_, it)| it.amount)).0;
-        let uncaptured = hold.amount.0 - hold.captured.0;
-        let end = match hold.status {
-            PendingStatus::Expired => PaymentStepKind::Expired,
-            _ => PaymentStepKind::Released,
-        };
-        let all = [
-            (PaymentStepKind::Held, hold.amount.0.saturating_sub(before.0)),
-            (PaymentStepKind::Extended, if hold.expires_ms > expires_ms { uncaptured } else { 0 }),
-            (PaymentStepKind::Captured, paid),
-            (end, before.0.saturating_sub(hold.amount.0) + uncaptured - hold.remaining().0),
-        ];
-        let made = all.into_iter().filter(|(_, amount)| *amount > 0);
-        steps.extend(made.map(|(kind, amount)| transaction.step(kind, Amount(amount))));
-        previous = Some(hold);
-    }
-    steps
+/// Returns the version of a payment's row in `refunds` that a transaction wrote.
+fn returns_in(transaction: &StoredTransaction, payment: PaymentId) -> Option<&Row> {
+    let is_own = |row: &&Row| matches!(&row.record, Record::Refund(it) if it.payment == payment);
+    transaction.entry.rows.iter().find(is_own)
 }
 
 impl TransactionReader<'_> {
-    /// Returns whether the client signed for, made or received a posting of `transaction`, or
-    /// reads its token.
-    pub fn may_read_posting(&self, transaction: &StoredTransaction, posting: &Posting) -> bool {
+    /// Returns whether the client signed for, made or received a movement, or reads its token.
+    pub fn may_read_movement(&self, Movement { transaction, posting, .. }: Movement<'_>) -> bool {
         let (viewer, body) = (self.viewer, &transaction.body);
         let mut signers = std::iter::once(&body.author).chain(body.parties());
         let is_party = || {
@@ -102,124 +51,81 @@ impl TransactionReader<'_> {
             || (transaction.entry.result.is_ok() && is_party())
     }
 
-    /// Returns whether a posting is one leg of a payment between banks, and the client gets the
-    /// other one instead. If both are `wanted`, it gets the payee's only if it reads the payee.
+    /// Returns whether a movement is one leg between banks, and the client gets the other one
+    /// instead. If both are wanted, it gets the payee's only if it reads the payee.
     pub fn yields_to_other_leg(
         &self,
-        transaction: &StoredTransaction,
-        number: u32,
-        leg: &Posting,
-        is_wanted: impl FnOnce(&Posting) -> bool,
+        leg: Movement<'_>,
+        is_wanted: impl FnOnce(Movement<'_>) -> bool,
     ) -> bool {
-        let Some((other, payee)) = transaction.other_leg(number).zip(leg.to.party()) else {
-            return false;
-        };
-        let token = leg.to.other_token().unwrap_or(leg.token);
+        let Some((other, payee)) = leg.other_leg().zip(leg.payee()) else { return false };
+        let token = leg.posting.to.other_token().unwrap_or(leg.posting.token);
         let reads_payee =
             self.viewer.may_read_state(&LedgerRows(&self.reader.ledger.read()), payee, token);
-        leg.to.wallet().is_some() != reads_payee
-            && is_wanted(other)
-            && self.may_read_posting(transaction, other)
+        leg.is_payers_leg() == reads_payee && is_wanted(other) && self.may_read_movement(other)
     }
 
-    fn may_read(&self, record: &Record) -> bool {
-        self.viewer.may_read(&LedgerRows(&self.reader.ledger.read()), record)
-    }
-
-    /// Returns the draft of a posting between two wallets, unless its token does not exist or its
-    /// payer did not ask for it.
-    pub fn payment_draft(
-        &self,
-        transaction: &Arc<StoredTransaction>,
-        number: u32,
-        posting: &Posting,
-    ) -> Option<PaymentDraft> {
-        self.movement_draft(transaction, number, posting).filter(|it| !it.sides.contains(&None))
-    }
-
-    /// Works like [`Self::payment_draft`], also for a posting that has only one wallet.
-    pub fn movement_draft(
-        &self,
-        transaction: &Arc<StoredTransaction>,
-        number: u32,
-        posting: &Posting,
-    ) -> Option<PaymentDraft> {
-        let sides @ [from, to] = [posting.from.party(), posting.to.party()];
-        let (from, to) = (from.or(to)?, to.or(from)?);
-        let record = &transaction.entry.record;
-        let ledger = self.reader.ledger.read();
-        let token = &ledger.tokens().get(&posting.token)?.record;
-        if !transaction.is_genuine(ledger.wallets().get(&from).map(|it| it.owner)) {
-            return None;
+    /// Returns what has gone back of a payment, and the location of the version that says so.
+    fn returns(&mut self, id: PaymentId) -> Result<Option<(Returns, Location)>, HistoryError> {
+        if let Some(until) = &self.until {
+            // The evidence for a refund or reversal comes from an earlier block.
+            if until.entry.record.id == id.transaction {
+                return Ok(None);
+            }
+            if let Some(row) = returns_in(until, id) {
+                return Ok(Some((Returns::of(&row.record), until.at())));
+            }
         }
-        let id = PaymentId { transaction: record.id, posting: number };
+        let ledger = self.reader.ledger.read();
         let row = ledger.auxiliary(Table::Refunds).get(&RowKey::refund(id));
-        let returns = row.as_ref().map(|row| Returns::of(&row.record)).unwrap_or_default();
-        let row = ReturnRow { payment: id, at: row.map(|row| row.location()) };
-        let failure = transaction.failure;
-        let is_refundable = failure.is_none() && posting.kind.is_payment();
-        let view = PaymentView {
-            id,
-            status: failure
-                .map_or(returns.status(posting.kind, posting.amount), |_| PaymentStatus::Failed),
-            failure,
-            transaction_id: record.id,
-            height: record.height,
-            time_ms: record.time_ms,
-            operation: posting.operation,
-            kind: posting.kind,
-            token: token.id,
-            symbol: token.symbol.clone(),
-            decimals: token.decimals,
-            from,
-            to,
-            payer_token: posting.from.other_token(),
-            payee_token: posting.to.other_token(),
-            value_date: posting.value_date,
-            amount: posting.amount,
-            fee: transaction.fee(number),
-            refunded: returns.refunded,
-            refundable: if is_refundable { returns.left_of(posting.amount) } else { Amount::ZERO },
-            reversed: returns.reversed,
-            unrecovered: returns.unrecovered,
-            reference: posting.reference.clone(),
-            item: posting.item.map(|item| item.to_string()),
-            label: None,
-            timeline: Vec::new(),
-            is_complete: true,
-            evidence: None,
-        };
-        Some(PaymentDraft { view, transaction: transaction.clone(), row, sides })
+        let newest = row.map(|row| (Returns::of(&row.record), row.location()));
+        drop(ledger);
+        let Some(until) = self.until.as_ref().map(|it| it.at()) else { return Ok(newest) };
+        let mut next = newest.map(|(_, at)| at);
+        while let Some(at) = next {
+            let transaction = self.read(at)?;
+            let row = returns_in(&transaction, id);
+            let row = row.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
+            if at <= until {
+                return Ok(Some((Returns::of(&row.record), at)));
+            }
+            next = VersionLink::before(row).map(|link| link.at);
+        }
+        Ok(None)
     }
 
-    pub(crate) fn label(
+    /// Returns the draft of a movement of `transaction`, unless its token does not exist or it is
+    /// not [genuine](Movement::is_genuine).
+    pub fn draft(
         &mut self,
-        it: &StoredTransaction,
-        posting: u32,
-    ) -> Result<PostingLabel, HistoryError> {
-        let mut labels = posting_labels(self, &it.entry, &it.body, &it.postings, &[posting])?;
-        Ok(labels.remove(&posting).unwrap_or_default())
+        transaction: &Arc<StoredTransaction>,
+        movement: Movement<'_>,
+    ) -> Result<Option<MovementDraft>, HistoryError> {
+        let has_token = || self.reader.ledger.read().tokens().contains(&movement.posting.token);
+        if transaction.failure.is_some() && !(has_token() && movement.is_genuine(self)) {
+            return Ok(None);
+        }
+        let (returns, at) = self.returns(movement.id())?.unzip();
+        let view = MovementView::new(movement, movement.kind(self)?, returns.unwrap_or_default());
+        let row = ReturnRow { payment: view.id, at };
+        Ok(Some(MovementDraft { view, transaction: transaction.clone(), row }))
     }
 
     /// Adds the label and the timeline to a draft whose rows are final.
-    pub fn payment_view(&mut self, draft: PaymentDraft) -> Result<PaymentView, HistoryError> {
-        let PaymentDraft { mut view, transaction, row, .. } = draft;
-        let label = self.label(&transaction, view.id.posting)?;
+    pub fn movement_view(&mut self, draft: MovementDraft) -> Result<MovementView, HistoryError> {
+        let MovementDraft { mut view, transaction, row } = draft;
+        let movement = transaction.movement(view.id.posting);
+        let movement = movement.ok_or(HistoryError::NoSuchVersion { height: view.height })?;
+        let label = movement.label(self)?;
         let (returned, is_complete) = row.steps(self)?;
         view.is_complete = is_complete && !label.is_unavailable;
         view.label = label.label.map(Arc::unwrap_or_clone);
-        if let Some(Item::Pending(id)) =
-            transaction.postings.get(view.id.posting as usize).and_then(|it| it.item)
-        {
-            let hold =
-                VersionLink::new(Table::PendingPayments, RowKey::item(id.0), transaction.at());
-            let mut versions = row_versions(self, hold)?;
-            view.is_complete &= is_whole(&versions);
-            versions.retain(|it| self.may_read(&it.record));
-            view.timeline = hold_steps(&versions);
-            view.timeline.retain(|it| it.kind == PaymentStepKind::Held);
+        if let Some(Item::Pending(id)) = movement.posting.item {
+            let (steps, is_complete) = self.held_steps(id, transaction.at())?;
+            view.timeline = steps;
+            view.is_complete &= is_complete;
         }
-        let kind = match view.kind {
+        let kind = match view.posting_kind {
             _ if view.failure.is_some() => PaymentStepKind::Failed,
             PostingKind::Capture => PaymentStepKind::Captured,
             _ => PaymentStepKind::Paid,
@@ -229,107 +135,38 @@ impl TransactionReader<'_> {
         Ok(view)
     }
 
-    /// Returns the draft of the hold whose newest version is at `at`, if the client may read it.
-    pub fn hold_draft(
+    /// Works like [`Self::movement_view`], for a movement between two wallets.
+    pub fn payment_view(
         &mut self,
-        key: RowKey,
-        at: Location,
-    ) -> Result<Option<HoldDraft>, HistoryError> {
-        let link = VersionLink::new(Table::PendingPayments, key, at);
-        let versions = row_versions(self, link)?;
-        let newest = match versions.last() {
-            Some(newest) => newest.record.clone(),
-            None => self.reader.cursor().version(link)?.view.record,
-        };
-        let (true, Record::Pending(hold)) = (self.may_read(&newest), newest) else {
-            return Ok(None);
-        };
-        let mut drafts = Vec::new();
-        let reads_payee =
-            self.viewer.may_read_wallet(&LedgerRows(&self.reader.ledger.read()), hold.to);
-        for RowVersion { transaction, .. } in &versions {
-            // Of two legs, the client gets the payee's if it reads the payee, who can refund it.
-            let paid = captures(transaction, hold.id).filter(|(number, it)| {
-                transaction.other_leg(*number).is_none() || it.to.wallet().is_some() == reads_payee
-            });
-            drafts.extend(
-                paid.filter_map(|(number, it)| self.payment_draft(transaction, number, it)),
-            );
-        }
+        draft: MovementDraft,
+    ) -> Result<Option<PaymentView>, HistoryError> {
+        let view = self.movement_view(draft)?;
         let ledger = self.reader.ledger.read();
-        let token = ledger.tokens().get(&hold.token);
-        let token = token.ok_or(HistoryError::NoSuchVersion { height: at.height })?;
-        let is_disputed = ledger.is_disputed(&hold);
-        let mut view = HoldView { is_disputed, ..hold_view(*hold, &token.record, &drafts) };
-        drop(ledger);
-        view.timeline = hold_steps(&versions);
-        if let Some(first) =
-            versions.first().filter(|_| is_whole(&versions)).map(|it| &it.transaction)
-        {
-            let mut numbered = (0..).zip(&first.postings);
-            if let Some((number, _)) =
-                numbered.find(|(_, it)| it.item == Some(Item::Pending(view.id)))
-            {
-                view.label = self.label(first, number)?.label.map(Arc::unwrap_or_clone);
-            }
-            (view.transaction_id, view.is_complete) = (Some(first.entry.record.id), true);
-        }
-        Ok(Some(HoldDraft { view, captures: drafts }))
+        Ok(ledger.tokens().get(&view.token).and_then(|token| view.into_payment(&token.record)))
     }
 
-    /// Completes the timeline of a draft whose rows are final.
-    pub fn hold_view(&mut self, draft: HoldDraft) -> Result<HoldView, HistoryError> {
-        let HoldDraft { mut view, captures } = draft;
-        for capture in captures {
-            let (steps, is_complete) = capture.row.steps(self)?;
-            view.timeline.extend(steps);
-            view.is_complete &= is_complete;
-        }
-        view.timeline.sort_by_key(|it| (it.height, it.position));
-        Ok(view)
+    /// Describes the movement with this number, for a reader [after](Self::after) a transaction.
+    pub(super) fn past_view(
+        &mut self,
+        transaction: &Arc<StoredTransaction>,
+        number: u32,
+    ) -> Result<Option<MovementView>, HistoryError> {
+        let movement = transaction.movement(number);
+        let draft = movement.map_or(Ok(None), |it| self.draft(transaction, it))?;
+        draft.map(|it| self.movement_view(it)).transpose()
     }
-}
 
-/// Describes a hold without what only its first transaction and its versions say.
-fn hold_view(hold: PendingRecord, token: &TokenRecord, captures: &[PaymentDraft]) -> HoldView {
-    let total = |part: fn(&PaymentView) -> Amount| sum(captures.iter().map(|it| part(&it.view)));
-    let returns = Returns {
-        refunded: total(|it| it.refunded),
-        reversed: total(|it| it.reversed),
-        unrecovered: total(|it| it.unrecovered),
-    };
-    let captured = hold.captured;
-    let status = match hold.status {
-        PendingStatus::Open => PaymentStatus::Held,
-        PendingStatus::Voided if captured.0 == 0 => PaymentStatus::Released,
-        PendingStatus::Expired if captured.0 == 0 => PaymentStatus::Expired,
-        _ => returns.status(PostingKind::Capture, captured),
-    };
-    HoldView {
-        id: hold.id,
-        status,
-        transaction_id: None,
-        token: token.id,
-        symbol: token.symbol.clone(),
-        decimals: token.decimals,
-        from: hold.from,
-        to: hold.to,
-        agent: hold.agent,
-        is_linked: hold.is_linked(),
-        is_disputed: false,
-        amount: hold.amount,
-        remaining: hold.remaining(),
-        taken: hold.taken,
-        tolerance: hold.tolerance,
-        captured,
-        refunded: returns.refunded,
-        reversed: returns.reversed,
-        created_ms: hold.created_ms,
-        expires_ms: hold.expires_ms,
-        reference: hold.reference,
-        label: None,
-        payments: captures.iter().map(|it| it.view.id).collect(),
-        timeline: Vec::new(),
-        is_complete: false,
+    /// Returns the movements that the transaction at `at` made, as it left them: without their
+    /// fees, and each in its payee's token. The client must read the whole ledger.
+    pub fn movements_made(mut self, at: Location) -> Result<Vec<MovementView>, HistoryError> {
+        let transaction = self.read(at)?;
+        let mut history = self.after(transaction.clone());
+        let is_listed = |it: &Movement<'_>| {
+            transaction.failure.is_none()
+                && it.posting.kind != PostingKind::Fee
+                && !it.is_payers_leg()
+        };
+        let views = transaction.movements().filter(is_listed);
+        views.filter_map(|it| history.past_view(&transaction, it.number).transpose()).collect()
     }
 }

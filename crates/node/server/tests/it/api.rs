@@ -728,6 +728,9 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
             let terms = "rate_ppm=1&day_count=act_365&rounding=down";
             format!("?wallets={wallet}&from=1960-01-01&to=1960-01-31&{terms}")
         }
+        "/v1/schedules" => format!("?ids={}", kanjo_types::ScheduleId([1; 16])),
+        "/v1/transaction-movements" => "?at=1-0".to_owned(),
+        "/v1/wallet-owners" => format!("?wallets={wallet}"),
         "/v1/feed/search" => "?terms=1,2".to_owned(),
         "/v1/feed/height" => "?time_ms=1".to_owned(),
         "/v1/feed/retirements" => {

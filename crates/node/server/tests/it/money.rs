@@ -34,7 +34,7 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
     let (client, address) = (client(&node), node.address());
     create_token(&ledger, &client, policy(&ledger), Vec::new());
     let payment = submit_ok(&client, &signed(&ledger, 1, vec![pay(&ledger, EUR, 1, 2, 1_000)]));
-    assert_eq!(held(&client, ledger.wallets[1], EUR).balance.0, FUNDS - 1_011);
+    assert_eq!(held(&client, ledger.wallets[1], EUR).balance.gain(), FUNDS - 1_011);
     let found = evidence(address, payment);
     assert_eq!((found.record.id, found.receipt.result), (payment, ResultCode::Ok));
     assert_eq!(found.states.len(), 3, "payer, payee and fee receiver");
@@ -54,7 +54,7 @@ fn a_payment_is_reversed_with_its_proof_and_the_reversal_is_recorded() {
         assert_eq!(result, ResultCode::BadEvidence);
     }
     let reversed = submit_ok(&client, &reverse(payment, vec![found.clone()]));
-    assert_eq!(held(&client, ledger.wallets[2], EUR).balance.0, FUNDS);
+    assert_eq!(held(&client, ledger.wallets[2], EUR).balance.gain(), FUNDS);
     assert_eq!(send(&client, &reverse(payment, vec![found])).0, ResultCode::AlreadyReversed);
     let row = RowKey::reversal(payment, EUR);
     let Record::Reversal(reversal) = record(address, "reversals", hex(row)).record else {
@@ -129,7 +129,7 @@ fn reversal_proofs_wait_for_in_flight_blocks_and_the_audit_agrees() {
             assert!(!result.is_ok());
         }
     });
-    assert_eq!(held(&client, ledger.wallets[2], EUR).balance.0, FUNDS);
+    assert_eq!(held(&client, ledger.wallets[2], EUR).balance.gain(), FUNDS);
     stop_and_audit(&ledger, node);
     let node = ledger.start_with_clock(ManualClock::at(NOON));
     assert_eq!(list(node.address(), "reversals", EUR, 2).len(), 6);
@@ -156,12 +156,12 @@ fn wallets_and_tokens_reflect_policies_terms_and_freezes() {
     order(terms(w2, 700, 0));
     submit_ok(&client, &signed(&ledger, 1, vec![reserve(&ledger, EUR, 1, 3, 1_000, LATER)]));
     let view = held(&client, w1, EUR);
-    assert_eq!((view.balance.0, view.reserved.0), (FUNDS - 1_011, 1_011));
+    assert_eq!((view.balance.gain(), view.reserved.0), (FUNDS - 1_011, 1_011));
     assert_eq!(view.available.0, FUNDS - 1_011 - 4_000);
     assert_eq!(view.terms.map(|terms| terms.floor.0), Some(4_000));
     submit_ok(&client, &signed(&ledger, 2, vec![pay(&ledger, EUR, 2, 3, FUNDS)]));
     let view = held(&client, w2, EUR);
-    assert_eq!((view.balance.0, view.overdraft.0, view.available.0), (0, 101, 599));
+    assert_eq!((view.balance.loss(), view.overdraft.0, view.available.0), (101, 101, 599));
     let freeze = |target, direction, until_ms| AdminAction::Freeze {
         token: EUR,
         target,
@@ -222,7 +222,7 @@ fn fees_appear_in_the_block_list_and_in_the_receiver_stream() {
     let earned: Vec<_> = entries.iter().map(|it| (it.token, it.amount.0)).collect();
     assert_eq!(earned, [(EUR, 2), (EUR, 11)]);
     assert_eq!(block.fees, taken);
-    assert_eq!(held(&client, ledger.wallets[0], EUR).balance.0, 13);
+    assert_eq!(held(&client, ledger.wallets[0], EUR).balance.gain(), 13);
     stop_and_audit(&ledger, node);
 }
 

@@ -117,7 +117,7 @@ fn start_with_hold() -> (Bank, PendingId) {
         token: EUR,
         from,
         to: bank.ledger.wallets[1],
-        amount: balances.iter().find(|it| it.token == EUR).unwrap().balance,
+        amount: Amount(balances.iter().find(|it| it.token == EUR).unwrap().balance.gain()),
         expires_ms: bank.admin.status().unwrap().time_ms + 3_600_000,
         agent: None,
         linked: false,

@@ -120,4 +120,5 @@ pub(crate) const BUILTIN_TABLES: &[BuiltinTable] = &[
         ],
     ),
     builtin("wallet_banks", &["wallet"], &[("wallet", "wallets")]),
+    builtin("movements", &["id"], &[("transaction_id", "transactions")]),
 ];

@@ -34,7 +34,7 @@ impl Key {
             (_, "height") => Self::Height,
             (_, "time") => Self::Time,
             ("transactions", "id") | (_, "transaction_id") => Self::Transaction,
-            ("payment_statuses", "id") | (_, "payment_id") => Self::Payment,
+            ("payment_statuses" | "movements", "id") | (_, "payment_id") => Self::Payment,
             ("zone_orders", "id") => Self::Order,
             (_, "from_wallet") => Self::Payer,
             (_, "to_wallet") => Self::Payee,

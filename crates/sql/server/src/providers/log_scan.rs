@@ -21,9 +21,10 @@ use kanjo_api::payments::labelled_item;
 use kanjo_mvcc::{LogError, LogSource, SearchBatch};
 use kanjo_sql_engine::catalog::{IndexScan, KeyRange, TableSchema};
 use kanjo_sql_types::{Datum, Environment};
+use kanjo_types::TransactionId;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::stored::{Block, Entry};
+use kanjo_types::stored::{Block, Entry, Location};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -95,6 +96,15 @@ pub(crate) fn first_height_from(
     env: &dyn Environment,
 ) -> Result<(u64, bool)> {
     ask_log(scope, env, move |log| log.first_height_from(time_ms))
+}
+
+/// Returns the location of a transaction, if the node has it.
+pub(super) fn locate(
+    scope: &Scope,
+    id: TransactionId,
+    env: &dyn Environment,
+) -> Result<Option<Location>> {
+    ask_log(scope, env, move |log| log.find(id))
 }
 
 /// Returns the heights up to `newest` that ranges of a column `height` select, or all of them.
@@ -311,7 +321,7 @@ impl LogScan {
         if let Some(ids) = ids.min_by_key(BTreeSet::len) {
             let mut locations = Locations::new();
             for id in ids {
-                let found = ask_log(scope, env, move |log| log.find(id))?;
+                let found = locate(scope, id, env)?;
                 locations.extend(
                     found.filter(|at| at.height <= newest).map(|at| (at.height, at.position)),
                 );

@@ -13,6 +13,7 @@ pub(crate) mod keys;
 mod log_index;
 pub(crate) mod log_scan;
 pub mod logs;
+mod movements;
 pub(crate) mod names;
 mod orders;
 mod own_payments;

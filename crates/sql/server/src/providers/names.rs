@@ -7,7 +7,8 @@
 
 use super::access::{AccessTable, LOG_SCHEMA};
 use super::journal::JournalTable;
-use super::payments::PaymentTable;
+use super::movements::MOVEMENTS;
+use super::payments::{PAYMENT_STATUSES, PaymentTable};
 use super::read_log::LoggedTable;
 use super::read_rows::StateTable;
 use super::relation::UserTable;
@@ -47,10 +48,11 @@ pub(crate) enum Named {
 pub(crate) fn ledger_tables(as_of: Option<u64>) -> impl Iterator<Item = Arc<dyn Table>> {
     let state = StateTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
     let logged = LoggedTable::all(as_of).map(|table| Arc::new(table) as Arc<dyn Table>);
-    let accounts: [Arc<dyn Table>; 3] = [
+    let accounts: [Arc<dyn Table>; 4] = [
         Arc::new(JournalTable { as_of }),
         Arc::new(TrialBalanceTable { as_of }),
-        Arc::new(PaymentTable { as_of }),
+        Arc::new(PaymentTable { definition: &PAYMENT_STATUSES, as_of }),
+        Arc::new(PaymentTable { definition: &MOVEMENTS, as_of }),
     ];
     state.chain(logged).chain(accounts)
 }

@@ -1,5 +1,6 @@
 //! The table `kanjo.payment_statuses`: every payment in the block log, made or failed, with its
-//! present status. It is not called `payments`, because many applications have such a table.
+//! present status. It is not called `payments`, because many applications have such a table. The
+//! table [`movements`](super::movements) is read in the same way.
 
 use super::cursor::{KeyScan, batched};
 use super::log_index::{PaymentFilter, as_log};
@@ -13,15 +14,20 @@ use crate::error::{Result, SqlError, code};
 use jiff::tz::TimeZone;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::PaymentLabel;
-use kanjo_api::payments::{History, PaymentStatus, Returns, StoredTransaction, posting_labels};
+use kanjo_api::payments::{
+    Accounts, History, Movement, MovementKind, Returns, StoredTransaction, UserVersion,
+    posting_labels,
+};
 use kanjo_auth::policy::Rows as _;
 use kanjo_mvcc::Content;
 use kanjo_sql_engine::catalog::{self, Cursor, Privilege, ScanRequest, TableSchema};
 use kanjo_sql_types::Environment;
-use kanjo_types::journal::Posting;
+use kanjo_types::journal::PostingKind;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::stored::{Block, Location};
-use kanjo_types::{Date, Operation, PaymentId, ScheduleId, TransactionBody, UserId, WalletId};
+use kanjo_types::{
+    Amount, Date, Operation, ScheduleId, TransactionBody, TransactionId, UserId, WalletId,
+};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -80,6 +86,23 @@ impl History for LogHistory<'_> {
     }
 }
 
+impl Accounts for LogHistory<'_> {
+    fn owner(&self, wallet: WalletId) -> Option<UserId> {
+        SnapshotRows(&self.scope.snapshot).owner(wallet)
+    }
+
+    fn user(&self, id: UserId) -> Option<UserVersion> {
+        let version = self.scope.snapshot.get(Table::Users, &RowKey::user(id)).ok()??;
+        let Content::User(user) = &version.content else { return None };
+        let (access, sponsor) = (**user).clone();
+        Some(UserVersion { access, sponsor, version: version.number, at: version.at() })
+    }
+
+    fn locate(&mut self, id: TransactionId, height: u64) -> Result<Option<Location>> {
+        Ok(log_scan::locate(self.scope, id, self.env)?.filter(|at| at.height < height))
+    }
+}
+
 /// Follows a schedule from a `known` version back to its oldest, and caches that in `origins`.
 pub fn first_version<H: History>(
     history: &mut H,
@@ -103,24 +126,20 @@ pub fn first_version<H: History>(
     Ok(*origins.entry(schedule).or_insert(oldest.at))
 }
 
-/// Returns whether a payment of a transaction is a row. `owner` returns the owner of a wallet.
-pub fn has_row(
-    transaction: &StoredTransaction,
-    payment: &Posting,
-    owner: impl FnOnce(WalletId) -> Option<UserId>,
-) -> bool {
-    match transaction.failure {
+/// Returns whether a payment is a row. `owner` returns the owner of a wallet.
+pub fn has_row(payment: Movement<'_>, owner: impl FnOnce(WalletId) -> Option<UserId>) -> bool {
+    match payment.transaction.failure {
         // A payment between banks is one row: the leg that its payee can refund.
-        None => payment.to.other_token().is_none(),
-        Some(_) => transaction.is_genuine(payment.from.wallet().and_then(owner)),
+        None => !payment.is_payers_leg(),
+        Some(_) => payment.is_authorised_by(payment.payer().and_then(owner)),
     }
 }
 
 /// The data from which the columns of one row are computed.
 pub struct Cell<'a> {
-    pub transaction: &'a StoredTransaction,
-    pub number: u32,
-    pub posting: &'a Posting,
+    pub movement: Movement<'a>,
+    /// Only `movements` tells top-ups and withdrawals from the kinds of their postings.
+    pub kind: MovementKind,
     pub returns: Returns,
     pub label: Option<&'a PaymentLabel>,
     pub unit: Option<&'a (String, u8)>,
@@ -128,13 +147,9 @@ pub struct Cell<'a> {
 }
 
 impl Cell<'_> {
-    fn id(&self) -> PaymentId {
-        PaymentId { transaction: self.transaction.entry.record.id, posting: self.number }
-    }
-
-    fn status(&self) -> PaymentStatus {
-        let made = self.returns.status(self.posting.kind, self.posting.amount);
-        self.transaction.failure.map_or(made, |_| PaymentStatus::Failed)
+    /// Returns an amount in whole tokens, or NULL if the token does not exist.
+    pub(super) fn decimal(&self, amount: Amount) -> Value {
+        Value::option(self.unit, |unit| Value::Display(amount.0, unit.1))
     }
 
     fn label(&self, field: fn(&PaymentLabel) -> &Option<String>) -> Value {
@@ -143,43 +158,43 @@ impl Cell<'_> {
 }
 
 /// A column's name, kind, nullability and accessor.
-type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
+pub(super) type Column = (&'static str, Kind, bool, fn(&Cell<'_>) -> Value);
 
 /// The columns of the table `payment_statuses`.
 pub const COLUMNS: &[Column] = &[
-    ("id", Kind::Text, false, |it| Value::text(it.id())),
-    ("status", Kind::Text, false, |it| Value::text(it.status().name())),
+    ("id", Kind::Text, false, |it| Value::text(it.movement.id())),
+    ("status", Kind::Text, false, |it| Value::text(it.movement.status(it.returns).name())),
     ("failure", Kind::Text, true, |it| {
-        Value::option(it.transaction.failure, |result| Value::text(result.code()))
+        Value::option(it.movement.transaction.failure, |result| Value::text(result.code()))
     }),
-    ("transaction_id", Kind::Text, false, |it| Value::text(it.id().transaction)),
-    ("height", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().height)),
-    ("position", Kind::Bigint, false, |it| Value::Bigint(it.transaction.at().position.into())),
-    ("time", Kind::Time, false, |it| Value::Time(it.transaction.entry.record.time_ms)),
+    ("transaction_id", Kind::Text, false, |it| Value::text(it.movement.id().transaction)),
+    ("height", Kind::Bigint, false, |it| Value::Bigint(it.movement.transaction.at().height)),
+    ("position", Kind::Bigint, false, |it| {
+        Value::Bigint(it.movement.transaction.at().position.into())
+    }),
+    ("time", Kind::Time, false, |it| Value::Time(it.movement.transaction.entry.record.time_ms)),
     ("value_date", Kind::Date, false, |it| {
-        let booked = || Date::at(it.transaction.entry.record.time_ms, it.zone);
-        Value::Date(it.posting.value_date.unwrap_or_else(booked))
+        let booked = || Date::at(it.movement.transaction.entry.record.time_ms, it.zone);
+        Value::Date(it.movement.posting.value_date.unwrap_or_else(booked))
     }),
-    ("kind", Kind::Text, false, |it| Value::text(it.posting.kind.name())),
-    ("token", Kind::Bigint, false, |it| Value::Bigint(it.posting.token.0.into())),
+    ("kind", Kind::Text, false, |it| Value::text(it.kind.name())),
+    ("token", Kind::Bigint, false, |it| Value::Bigint(it.movement.posting.token.0.into())),
     ("symbol", Kind::Text, true, |it| Value::option(it.unit, |unit| Value::text(&unit.0))),
-    ("from_wallet", Kind::Text, true, |it| Value::option(it.posting.from.party(), Value::text)),
-    ("to_wallet", Kind::Text, true, |it| Value::option(it.posting.to.party(), Value::text)),
+    ("from_wallet", Kind::Text, true, |it| Value::option(it.movement.payer(), Value::text)),
+    ("to_wallet", Kind::Text, true, |it| Value::option(it.movement.payee(), Value::text)),
     ("payer_token", Kind::Bigint, true, |it| {
-        Value::option(it.posting.from.other_token(), Value::token)
+        Value::option(it.movement.posting.from.other_token(), Value::token)
     }),
     ("payee_token", Kind::Bigint, true, |it| {
-        Value::option(it.posting.to.other_token(), Value::token)
+        Value::option(it.movement.posting.to.other_token(), Value::token)
     }),
-    ("amount_minor", Kind::Units, false, |it| Value::units(it.posting.amount)),
-    ("display_amount", Kind::Display, true, |it| {
-        Value::option(it.unit, |unit| Value::Display(it.posting.amount.0, unit.1))
-    }),
-    ("fee_minor", Kind::Units, false, |it| Value::units(it.transaction.fee(it.number))),
+    ("amount_minor", Kind::Units, false, |it| Value::units(it.movement.posting.amount)),
+    ("display_amount", Kind::Display, true, |it| it.decimal(it.movement.posting.amount)),
+    ("fee_minor", Kind::Units, false, |it| Value::units(it.movement.fee())),
     ("refunded_minor", Kind::Units, false, |it| Value::units(it.returns.refunded)),
     ("reversed_minor", Kind::Units, false, |it| Value::units(it.returns.reversed)),
-    ("reference", Kind::Text, false, |it| Value::text(&it.posting.reference)),
-    ("item", Kind::Text, true, |it| Value::option(it.posting.item, Value::text)),
+    ("reference", Kind::Text, false, |it| Value::text(&it.movement.posting.reference)),
+    ("item", Kind::Text, true, |it| Value::option(it.movement.posting.item, Value::text)),
     ("namespace", Kind::Text, true, |it| Value::option(it.label, |it| Value::text(it.namespace))),
     ("external_id", Kind::Text, true, |it| it.label(|label| &label.external_id)),
     ("category", Kind::Text, true, |it| it.label(|label| &label.category)),
@@ -187,24 +202,38 @@ pub const COLUMNS: &[Column] = &[
         Value::option(it.label, |it| Value::metadata(&it.metadata))
     }),
 ];
-/// The number of columns at the end of [`COLUMNS`] that need the label.
-const LABEL_COLUMNS: usize = 4;
+/// The number of columns at the end of a table that need the label.
+pub(super) const LABEL_COLUMNS: usize = 4;
 
-static SCHEMA: LazyLock<TableSchema> = LazyLock::new(|| {
-    let columns = COLUMNS.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
-    as_log(
-        table_schema(LEDGER_SCHEMA, "payment_statuses", columns.collect()),
-        &["height", "position"],
-    )
-});
+/// One of the two tables.
+pub(super) struct Definition {
+    schema: TableSchema,
+    columns: Vec<Column>,
+    /// Whether it has all movements as the API describes them, or only payments by their postings.
+    has_all_movements: bool,
+}
 
-/// The payments and their statuses, at the snapshot's height or an earlier one.
+impl Definition {
+    pub(super) fn new(name: &str, columns: Vec<Column>, has_all_movements: bool) -> Self {
+        let described =
+            columns.iter().map(|(name, kind, nullable, _)| kind.column(name, *nullable));
+        let schema = table_schema(LEDGER_SCHEMA, name, described.collect());
+        Self { schema: as_log(schema, &["height", "position"]), columns, has_all_movements }
+    }
+}
+
+pub(super) static PAYMENT_STATUSES: LazyLock<Definition> =
+    LazyLock::new(|| Definition::new("payment_statuses", COLUMNS.to_vec(), false));
+
+/// Payments or movements and their statuses, at the snapshot's height or an earlier one.
 pub(super) struct PaymentTable {
+    pub definition: &'static Definition,
     pub as_of: Option<u64>,
 }
 
 /// Converts payments to rows.
 struct RowReader {
+    definition: &'static Definition,
     scope: Arc<Scope>,
     as_of: Option<u64>,
     is_read: Vec<bool>,
@@ -221,7 +250,7 @@ impl RowReader {
         env: &dyn Environment,
     ) -> Result<Option<Arc<Record>>> {
         if let (Some(reads), None) = (&self.scope.reads, self.as_of) {
-            reads.lock().ledger.add(table, &SCHEMA.name, &[(key, key)]);
+            reads.lock().ledger.add(table, &self.definition.schema.name, &[(key, key)]);
         }
         let mut scan = KeyScan::new(table, vec![(key, key)], false, env);
         let found = scan.next_rows(&self.scope, self.as_of, env)?.and_then(|mut rows| rows.pop());
@@ -237,37 +266,48 @@ impl RowReader {
         number: u32,
         env: &dyn Environment,
     ) -> Result<Option<catalog::Row>> {
-        let StoredTransaction { entry, body, postings, failure } = transaction;
-        let Some(posting) = postings.get(number as usize) else { return Ok(None) };
-        if !has_row(transaction, posting, |it| SnapshotRows(&self.scope.snapshot).owner(it)) {
-            return Ok(None);
-        }
-        let key = RowKey::refund(PaymentId { transaction: entry.record.id, posting: number });
-        let returns = self.record(Table::Refunds, key, env)?;
+        let Definition { columns, has_all_movements, .. } = self.definition;
+        let Some(movement) = transaction.movement(number) else { return Ok(None) };
+        let (StoredTransaction { entry, body, postings, failure }, posting) =
+            (transaction, movement.posting);
+        let returns = self.record(Table::Refunds, RowKey::refund(movement.id()), env)?;
         let returns = returns.map(|record| Returns::of(&record)).unwrap_or_default();
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
-        let (wanted, mut history) =
-            (needs_label.then_some(number), LogHistory::new(&self.scope, env, &mut self.origins));
-        let labels = posting_labels(&mut history, entry, body, postings, wanted.as_slice())?;
-        let label = labels.get(&number).and_then(|it| it.label.as_deref());
+        let mut history = LogHistory::new(&self.scope, env, &mut self.origins);
+        let (kind, label) = if *has_all_movements {
+            if movement.is_payers_leg() || !movement.is_genuine(&history) {
+                return Ok(None);
+            }
+            let label = needs_label.then(|| movement.label(&mut history)).transpose()?;
+            (movement.kind(&mut history)?, label)
+        } else {
+            if !has_row(movement, |wallet| history.owner(wallet)) {
+                return Ok(None);
+            }
+            let wanted = needs_label.then_some(number);
+            let mut labels =
+                posting_labels(&mut history, entry, body, postings, wanted.as_slice())?;
+            (MovementKind::Posting(posting.kind), labels.remove(&number))
+        };
+        let label = label.as_ref().and_then(|it| it.label.as_deref());
         let unit = match token_unit(&mut self.tokens, &self.scope, posting.token) {
             // A payment can fail because its token does not exist.
             Err(_) if failure.is_some() => None,
             unit => Some(unit?),
         };
         let zone = self.zones.of(&self.scope, posting.token)?;
-        let cell = Cell { transaction, number, posting, returns, label, unit, zone };
-        read_columns(COLUMNS, &self.is_read, |(.., get)| Ok(get(&cell))).map(Some)
+        let cell = Cell { movement, kind, returns, label, unit, zone };
+        read_columns(columns, &self.is_read, |(.., get)| Ok(get(&cell))).map(Some)
     }
 }
 
 impl catalog::Table for PaymentTable {
     fn schema(&self) -> &TableSchema {
-        &SCHEMA
+        &self.definition.schema
     }
 
     fn check_privilege(&self, privilege: Privilege) -> Result<()> {
-        check_read_only(&SCHEMA, privilege)
+        check_read_only(self.schema(), privilege)
     }
 
     fn estimate_rows(&self, env: &dyn Environment) -> u64 {
@@ -280,10 +320,16 @@ impl catalog::Table for PaymentTable {
 
     fn scan(&self, request: ScanRequest<'_>, env: &dyn Environment) -> Result<Box<dyn Cursor>> {
         let (scope, as_of) = (Arc::clone(scope_of(env)?), self.as_of);
-        let mut blocks = LogScan::new(&SCHEMA, request.index.as_ref(), as_of, &scope, env)?;
-        let filter = PaymentFilter::new(&SCHEMA, request.index.as_ref());
+        let mut blocks = LogScan::new(self.schema(), request.index.as_ref(), as_of, &scope, env)?;
+        let filter = PaymentFilter::new(self.schema(), request.index.as_ref());
         let (is_read, tokens) = (request.columns.to_vec(), TokenCache::new());
+        let definition = self.definition;
+        let is_listed = move |it: &Movement<'_>| match definition.has_all_movements {
+            true => it.posting.kind != PostingKind::Fee,
+            false => it.is_payment(),
+        };
         let mut reader = RowReader {
+            definition,
             scope: Arc::clone(&scope),
             as_of,
             is_read,
@@ -296,10 +342,9 @@ impl catalog::Table for PaymentTable {
             let mut payments = Vec::new();
             for entry in &block.entries {
                 let transaction = stored(&block, entry.record.position as usize)?;
-                let all = transaction.payments();
-                let needed = all
-                    .filter(|(_, it)| filter.admits(it.from.party(), it.to.party(), &it.reference));
-                payments.extend(needed.map(|(number, _)| (Arc::clone(&transaction), number)));
+                let needed = (transaction.movements().filter(is_listed))
+                    .filter(|it| filter.admits(it.payer(), it.payee(), &it.posting.reference));
+                payments.extend(needed.map(|it| (Arc::clone(&transaction), it.number)));
             }
             Ok(Some(blocks.in_order(payments)))
         };

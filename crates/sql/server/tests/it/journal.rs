@@ -395,6 +395,11 @@ async fn labels_refunds_closures_and_idempotency_keys_are_rows() {
             format!("{payment}|partly_refunded|100|0|order-1"),
         ),
         (
+            "SELECT string_agg(concat_ws(' ', kind, status, amount, refunded), ', ' ORDER BY height)
+                FROM movements WHERE external_id = 'order-1'".to_owned(),
+            "payment partly_refunded 2.50 1.00, refund paid 1.00 0.00".to_owned(),
+        ),
+        (
             format!("SELECT status FROM payment_statuses FOR SYSTEM_TIME AS OF {height} WHERE height = {height}"),
             "paid".to_owned(),
         ),

@@ -28,7 +28,9 @@ async fn assert_hint(client: &Client, sql: &str, code: &str, advice: &str) {
 
 fn is_decimal(relation: &str, column: &str) -> bool {
     let of_balances = ["amount", "reserved", "overdraft", "booked"];
+    let of_movements = ["amount", "fee", "refunded", "reversed", "unrecovered"];
     column.starts_with("display_")
+        || relation.ends_with(".movements") && of_movements.contains(&column)
         || relation.ends_with(".balances") && of_balances.contains(&column)
 }
 
@@ -145,6 +147,23 @@ async fn smallest_units_are_paid_only_after_their_conversion() {
     let expected = "5|-0.05||3402823669209384634633746074317682114.55";
     assert_eq!(lines(&alice, converted).await, [expected]);
     assert_eq!(code(&alice, "SELECT kanjo.to_decimal(2, 12.50)").await, "22023");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_users_own_minor_column_is_paid_only_after_its_conversion() {
+    let (node, alice) = start().await;
+    let (from, to) = (node.wallet("alice"), node.wallet("bob"));
+    count(&alice, "CREATE TABLE bills AS SELECT 250::bigint AS price_minor").await;
+    let pay =
+        |amount: &str| format!("SELECT kanjo.pay('{from}', '{to}', 'EUR', {amount}) FROM bills");
+    for amount in ["price_minor", "price_minor * 2", "(SELECT sum(price_minor) FROM bills)"] {
+        assert_hint(&alice, &pay(amount), "42804", "kanjo.to_decimal").await;
+    }
+    count(&alice, &pay("price_minor / 100.0")).await;
+    count(&alice, &pay("kanjo.to_decimal(2, price_minor)")).await;
+    let balances = "SELECT amount FROM balances WHERE token = 2 ORDER BY 1";
+    assert_eq!(lines(&alice, balances).await, ["5.00", "7.50"]);
+    assert_eq!(one(&alice, "SELECT (SELECT price FROM bills) FROM (SELECT 7 price) s").await, "7");
 }
 
 /// Returns the operation with which release 0.1.0 stored a view.

@@ -243,7 +243,7 @@ pub fn transfer(from: WalletId, to: WalletId, amount: u128) -> Operation {
 
 pub fn balance(client: &Client, wallet: WalletId, token: TokenId) -> u128 {
     let view = client.wallet(wallet).expect("a wallet");
-    view.balances.iter().find(|held| held.token == token).map_or(0, |held| held.balance.0)
+    view.balances.iter().find(|held| held.token == token).map_or(0, |held| held.balance.gain())
 }
 
 /// Returns a client that does not retry.
