@@ -8,6 +8,7 @@
 
 use crate::RelayError;
 use kanjo_api::events::EventId;
+use kanjo_api::timeline::Timelines;
 use kanjo_auth::files::write_private;
 use kanjo_types::ChainId;
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ pub struct Cursor {
     /// The later events that have been sent, while earlier ones were waiting for a retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ahead: Option<Ahead>,
+    /// The restores that the destination knows of, if it is told of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restores: Option<Timelines>,
 }
 
 /// The part of a [`Cursor`] that keeps a restart from repeating the events which overtook others.

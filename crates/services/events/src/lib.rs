@@ -25,6 +25,7 @@ mod monitor;
 mod outbox;
 mod parked;
 mod relay;
+mod restore;
 pub mod secrets;
 
 pub use cursor::{Ahead, Cursor};
@@ -35,3 +36,4 @@ pub use message::{Message, Selection, Translator, TypePattern, TypePatternError,
 pub use monitor::{AttemptRecord, Monitor, Progress};
 pub use parked::{ParkedEvent, ParkedEvents};
 pub use relay::{BACKOFF_MAX_DEFAULT_S, Config, Relay, TIMEOUT_DEFAULT_S};
+pub use restore::Restored;

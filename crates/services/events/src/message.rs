@@ -1,6 +1,6 @@
 //! Filtering and topics: which messages an event becomes.
 
-use crate::Failure;
+use crate::{Failure, Restored};
 use bytes::Bytes;
 use kanjo_api::events::{Event, EventId, EventType, Notification};
 use kanjo_types::invariant::guaranteed;
@@ -55,6 +55,17 @@ impl FromStr for TypePattern {
 pub trait Translator: Send + Sync {
     /// Returns the wallet whose events the node should select, if any.
     fn wallet(&self) -> Option<WalletId> {
+        None
+    }
+
+    /// Returns whether events should have their objects in place of their entries.
+    fn wants_objects(&self) -> bool {
+        false
+    }
+
+    /// Returns what makes the message that tells of a restore, if the destination gets one. The
+    /// relay then goes on after it. Otherwise it stops if the restore has lost its cursor's block.
+    fn restore_notice(&self) -> Option<fn(&Restored) -> Message> {
         None
     }
 

@@ -5,10 +5,11 @@ use crate::error::{Failure, random};
 use crate::monitor::{AttemptRecord, Monitor};
 use crate::outbox::{Attempt, Outbox, Verdict, backoff};
 use crate::parked::{PARKED_MAX, ParkedEvent, ParkedEvents};
-use crate::{Destination, Message, RelayError, Translator};
+use crate::{Destination, Message, RelayError, Restored, Translator};
 use backon::ExponentialBackoff;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kanjo_api::events::{EventId, EventPage};
+use kanjo_api::timeline::Timelines;
 use kanjo_api::{PAGE_MAX, Status};
 use kanjo_client::{Client, ClientError, EventQuery, now_ms};
 use std::path::PathBuf;
@@ -62,6 +63,16 @@ pub struct Relay {
     fetch_backoff: Option<(ExponentialBackoff, Duration)>,
     /// Whether it has read a page. Until then, the problem that ended its predecessor may remain.
     has_fetched: bool,
+    /// A restore to tell of. Until then, the cursor stays as it is, so a restart finds it again.
+    restore: Option<Telling>,
+}
+
+/// How far the destination has been told of a restore.
+enum Telling {
+    /// Deliveries from before it are in flight.
+    Due(Restored, Message),
+    /// The outbox has only the notice.
+    Sending(Restored),
 }
 
 /// Why no page was read.
@@ -69,6 +80,8 @@ enum FetchError {
     /// The cursor, the filter or the credential is wrong, or the blocks are gone.
     Refused(ClientError),
     Temporary(Failure),
+    /// The destination must first get this notice.
+    Restored(Box<(Restored, Message)>),
 }
 
 impl From<ClientError> for FetchError {
@@ -93,8 +106,15 @@ impl Config {
         let newest = || self.client.status().map(end);
         let after = self.after.map_or_else(newest, Ok)?;
         let query = EventQuery { after, wallet: self.translator.wallet(), limit: 1, wait: false };
-        Ok(Cursor { chain: self.client.events(&query)?.chain, after, ahead: None })
+        let chain = self.client.events(&query)?.chain;
+        let restores = self.translator.restore_notice().map(|_| restores(&self.client));
+        Ok(Cursor { chain, after, ahead: None, restores: restores.transpose()? })
     }
+}
+
+/// Returns the restores of the ledger, whichever timeline `client` is on.
+fn restores(client: &Client) -> Result<Timelines, ClientError> {
+    Ok(Timelines(client.on_timeline(None).status()?.restores.into_iter().collect()))
 }
 
 impl Relay {
@@ -117,6 +137,7 @@ impl Relay {
             outbox: Outbox::new(start, discipline, config.backoff_max, seed),
             parked: ParkedEvents::of(&config.cursor_file),
             has_fetched: false,
+            restore: None,
             started: Instant::now(),
             fetch_backoff: None,
             config,
@@ -146,13 +167,18 @@ impl Relay {
             ticks
         });
         loop {
-            while let Some(attempt) = self.outbox.next(self.started.elapsed()) {
+            if deliveries.is_empty() {
+                self.tell_of_restore()?;
+            }
+            let may_send = !matches!(self.restore, Some(Telling::Due(..)));
+            while may_send && let Some(attempt) = self.outbox.next(self.started.elapsed()) {
                 deliveries.push(self.deliver(attempt));
             }
-            if let Some(after) = self.outbox.wanted().filter(|_| fetches.is_empty()) {
+            let may_fetch = fetches.is_empty() && self.restore.is_none();
+            if let Some(after) = self.outbox.wanted().filter(|_| may_fetch) {
                 fetches.push(self.fetch(after));
             }
-            let due = self.outbox.next_due();
+            let due = self.outbox.next_due().filter(|_| may_send);
             tokio::select! {
                 Some(delivered) = deliveries.next() => self.on_delivered(delivered)?,
                 Some(fetched) = fetches.next() => self.on_fetched(fetched)?,
@@ -172,6 +198,36 @@ impl Relay {
         self.save()?;
         self.config.destination.close().await;
         Ok(self.saved)
+    }
+
+    /// Takes the next step after a restore, while nothing is in flight.
+    fn tell_of_restore(&mut self) -> Result<(), RelayError> {
+        let (discipline, backoff_max) =
+            (self.config.destination.discipline(), self.config.backoff_max);
+        let outbox = |start, seed| Outbox::new(start, discipline, backoff_max, seed);
+        match self.restore.take() {
+            Some(Telling::Due(restored, notice)) => {
+                self.save()?;
+                let resume_after = restored.resume_after;
+                tracing::warn!(%resume_after, "the ledger was restored; telling the destination");
+                // A replay would report payments that the ledger has lost.
+                for event in self.parked.ids()? {
+                    if event.height > resume_after.height {
+                        self.parked.remove(event)?;
+                    }
+                }
+                self.outbox = outbox((EventId::START, None), self.seed);
+                self.outbox.fill([notice], restored.id());
+                self.restore = Some(Telling::Sending(restored));
+            }
+            Some(Telling::Sending(restored)) if self.outbox.len() == 0 => {
+                let cursor = self.saved.told_of(restored);
+                self.outbox = outbox((cursor.after, cursor.ahead.clone()), self.seed);
+                self.write(cursor)?;
+            }
+            other => self.restore = other,
+        }
+        Ok(())
     }
 
     fn report(&self) {
@@ -242,7 +298,7 @@ impl Relay {
     fn take_replays(&mut self) -> Result<(), RelayError> {
         let count = self.parked.ids()?.len() as u64;
         self.config.monitor.update(|it| it.parked = count);
-        if !self.outbox.has_replays() {
+        if !self.outbox.has_replays() && self.restore.is_none() {
             for ParkedEvent { event, kind, body, .. } in self.parked.requested(REPLAYS_MAX)? {
                 // One key keeps the replays in the order of the ledger.
                 let (ordering_keys, body) = ([[0; 16]].into(), body.into());
@@ -258,13 +314,26 @@ impl Relay {
         let unconfirmed =
             self.saved.ahead.as_ref().filter(|_| !self.has_fetched).map(|it| it.up_to);
         let wallet = translator.wallet();
+        let told = translator.restore_notice().map(|notice| (notice, self.saved.clone()));
         let read = move || {
+            let query = EventQuery { after, wallet, limit: PAGE_MAX, wait: true };
             // The cursor can still be valid although a restore has lost later events.
-            if let Some(after) = unconfirmed {
-                client.events(&EventQuery { after, wallet, limit: 1, wait: false })?;
+            let page = unconfirmed
+                .map(|after| client.events(&EventQuery { after, limit: 1, wait: false, ..query }))
+                .transpose()
+                .and_then(|_| match translator.wants_objects() {
+                    true => client.events_with_objects(&query),
+                    false => client.events(&query),
+                });
+            let read_in = page.as_ref().map_or(0, |page| page.next_after.timeline);
+            if let Some((notice, cursor)) = told
+                && client.latest_timeline().max(Some(read_in)) > Some(cursor.timeline())
+                && let Some(restored) = cursor.untold(restores(&client)?)
+            {
+                let message = notice(&restored);
+                return Err(FetchError::Restored(Box::new((restored, message))));
             }
-            let mut page =
-                client.events(&EventQuery { after, wallet, limit: PAGE_MAX, wait: true })?;
+            let mut page = page?;
             let messages = translator.translate(std::mem::take(&mut page.events));
             Ok((page, messages.map_err(FetchError::Temporary)?))
         };
@@ -283,6 +352,7 @@ impl Relay {
                 self.outbox.fill(messages, page.next_after);
                 (self.fetch_backoff, self.has_fetched) = (None, true);
             }
+            Err(FetchError::Restored(found)) => self.restore = Some(Telling::Due(found.0, found.1)),
             Err(FetchError::Refused(refusal)) => {
                 // A cursor that trails could pass for valid after a restart, although events that
                 // a restore has lost were delivered.
@@ -305,12 +375,18 @@ impl Relay {
     }
 
     fn save(&mut self) -> Result<(), RelayError> {
+        if matches!(self.restore, Some(Telling::Sending(_))) {
+            return Ok(());
+        }
         let (after, ahead) = self.outbox.cursor();
-        let cursor = Cursor { chain: self.saved.chain, after, ahead };
+        self.write(Cursor { after, ahead, ..self.saved.clone() })
+    }
+
+    fn write(&mut self, cursor: Cursor) -> Result<(), RelayError> {
         if cursor != self.saved {
             self.file.write(&cursor)?;
+            self.config.monitor.update(|it| it.cursor_height = cursor.after.height);
             self.saved = cursor;
-            self.config.monitor.update(|it| it.cursor_height = after.height);
         }
         Ok(())
     }
