@@ -29,7 +29,7 @@ use std::sync::Arc;
 use utoipa::ToSchema;
 
 /// Why an action is taken. The ledger keeps it for ever, so it must not contain personal data.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Justification {
     /// A code of 1 to 16 capital letters, digits and `_`.
@@ -42,7 +42,7 @@ pub(super) struct Justification {
 }
 
 /// A freeze to impose.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewFreeze {
     /// The customer's id or external id.
@@ -66,7 +66,7 @@ pub(super) struct NewFreeze {
 }
 
 /// A payment to take back from its payee. Its fee is not returned.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewChargeback {
     /// The payment.
@@ -206,13 +206,13 @@ impl Manager {
     }
 
     /// Returns the operation that orders an action in `token`. `field` has named the token.
-    fn order(
+    fn action_order(
         &self,
         (token, field): (TokenId, &str),
         action: AdminAction,
         reason: Reason,
     ) -> Result<Vec<Operation>> {
-        let view = self.client.token(token).map_err(problem::of_query)?;
+        let view = self.node()?.token(token).map_err(problem::of_query)?;
         let role = view.authorities.iter().find(|it| it.role == action.role());
         let Some(role) = role.filter(|it| it.holders.contains(&self.user)) else {
             let (role, symbol) = (action.role().name(), self.token_of(token)?.symbol);
@@ -225,7 +225,7 @@ impl Manager {
         };
         // The ledger accepts the proofs of payments only with the approval that executes.
         let evidence = match role.threshold {
-            ..=1 => self.client.evidence_for(&action).map_err(problem::of_query)?,
+            ..=1 => self.node()?.evidence_for(&action).map_err(problem::of_query)?,
             _ => Vec::new(),
         };
         let request = Box::new(ActionRequest { action, reason, expires_ms: expires_ms(None)? });
@@ -244,7 +244,7 @@ pub(super) async fn freeze(command: Command<NewFreeze>) -> Result<Response> {
         let target = FreezeTarget::User(manager.customer(&customer, "customer")?.0);
         let (token, direction) = (manager.token(&token)?.id, direction.unwrap_or(Direction::Both));
         let action = AdminAction::Freeze { token, target, direction, until_ms };
-        manager.order((token, "token"), action, Reason { code, reference })
+        manager.action_order((token, "token"), action, Reason { code, reference })
     };
     command.respond(plan, Manager::action_of).await
 }
@@ -263,13 +263,13 @@ pub(super) async fn lift(
         let unknown = || problem::unknown_value("action", "id", &freeze.to_string());
         // Another officer's freeze, such as one that a court has ordered, is that officer's to
         // lift.
-        let row = manager.prover.record(Table::Actions, RowKey::item(freeze.0));
+        let row = manager.prover()?.record(Table::Actions, RowKey::item(freeze.0));
         let record = row.map_err(problem::of_proof)?.and_then(as_action);
         let own = record.filter(|it| it.maker == manager.user).map(|it| it.action);
         let Some(AdminAction::Freeze { token, target, .. }) = own else { return Err(unknown()) };
         manager.frozen_customer(target)?.ok_or_else(unknown)?;
         // The ledger would find this out only when the last officer approves.
-        let row = manager.prover.record(Table::Freezes, RowKey::freeze(token, target));
+        let row = manager.prover()?.record(Table::Freezes, RowKey::freeze(token, target));
         let row = row.map_err(problem::of_proof)?;
         if !matches!(row, Some(Record::Freeze(it)) if it.freezes.iter().any(|it| it.action == freeze))
         {
@@ -277,7 +277,7 @@ pub(super) async fn lift(
             return Err(problem::invalid(ResultCode::NotFrozen.code(), &detail, "id"));
         }
         let action = AdminAction::Unfreeze { token, target, freeze };
-        manager.order((token, "id"), action, Reason { code, reference })
+        manager.action_order((token, "id"), action, Reason { code, reference })
     };
     command.respond(plan, Manager::action_of).await
 }
@@ -308,7 +308,7 @@ pub(super) async fn chargeback(command: Command<NewChargeback>) -> Result<Respon
             value_date: None,
             overdraw: Vec::new(),
         };
-        manager.order((token.id, "payment"), action, Reason { code, reference })
+        manager.action_order((token.id, "payment"), action, Reason { code, reference })
     };
     command.respond(plan, Manager::action_of).await
 }
@@ -322,7 +322,7 @@ pub(super) async fn get(
     Path(id): Path<ActionId>,
 ) -> Result<Json<Action>> {
     api.blocking(move |manager| {
-        let row = problem::optional(manager.client.record(Table::Actions, RowKey::item(id.0)))?;
+        let row = problem::optional(manager.node()?.record(Table::Actions, RowKey::item(id.0)))?;
         let record = row.and_then(|it| as_action(it.record));
         let action = record.map_or(Ok(None), |record| manager.action(*record))?;
         action.map(Json).ok_or_else(|| problem::unknown_value("action", "id", &id.to_string()))

@@ -1,10 +1,9 @@
 //! Batches: several movements in one transaction, all or nothing.
 
 use super::command::{Command, RequestBody, Rights};
-use super::payments::{
-    Funding, NewPayment, NewRefund, Payment, plan_payment, plan_refund, plan_top_up,
-    plan_withdrawal,
-};
+use super::movements::Payment;
+use super::payments::{Funding, NewPayment, plan_payment, plan_top_up, plan_withdrawal};
+use super::refunds::{NewRefund, plan_refund};
 use super::splits::{NewSplit, plan_split};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -23,7 +22,7 @@ use utoipa::ToSchema;
 const ITEMS_MAX: usize = 100;
 
 /// Movements to make together. They can take money from at most 15 customers.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({"items": [
     {"top_up": {"customer": "alice", "token": "JPY", "amount": "300"}},
@@ -35,7 +34,7 @@ pub(super) struct NewBatch {
 }
 
 /// One request of a batch, with the body and the scopes of its own route. It has one member.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct BatchItem {
     /// A payment.
@@ -122,12 +121,7 @@ impl RequestBody for NewBatch {
 impl Manager {
     /// Describes all movements that one of the manager's transactions made.
     pub(super) fn batch_of(&self, receipt: &Receipt) -> Result<Batch> {
-        let payments = self.payments_in(receipt.id, |_| true)?.into_iter().map(|(it, _)| it);
-        let payments: Vec<_> = payments.collect();
-        if payments.is_empty() {
-            return Err(super::unexpected(receipt));
-        }
-        Ok(Batch { payments, transaction_id: receipt.id })
+        Ok(Batch { payments: self.payments_of(receipt)?, transaction_id: receipt.id })
     }
 }
 

@@ -1,27 +1,24 @@
 //! Commands: the requests that change the ledger, from their headers to their response.
 
-use super::Api;
 use super::dry_runs::DryRun;
+use super::failures::may_hide_duplicate;
+use super::{Api, finish};
+use crate::batcher::{Order, Submission};
 use crate::directory::client_of;
 use crate::idempotency::{Intent, Receipt};
-use crate::manager::Manager;
+use crate::manager::{Manager, Mode};
 use crate::parties::{Party, PartyKind};
 use crate::plan::Plan;
-use crate::problem::{self, Result};
+use crate::problem::{self, LEDGER_UNAVAILABLE, Result};
 use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use kanjo_api::submit::{original_id, taken_external_id};
-use kanjo_api::{ErrorBody, QuotasView, SubmitOutcome};
 use kanjo_auth::{Denial, Principal, Scope};
-use kanjo_client::ProvenToken;
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
-use kanjo_types::label::{ExternalIdRecord, LabelKind, LabelSubject};
-use kanjo_types::quota::Resource;
-use kanjo_types::record::RowKey;
-use kanjo_types::{Operation, Refusal, ResultCode};
+use kanjo_types::label::LabelKind;
+use kanjo_types::{Operation, Refusal, TransactionId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -42,7 +39,7 @@ pub(super) struct Command<T> {
 }
 
 /// The body of a request that changes the ledger.
-pub(super) trait RequestBody: Send + 'static {
+pub(super) trait RequestBody: Clone + Send + Sync + 'static {
     /// Returns the external ids that the request would assign, each after the name of its field.
     fn external_ids(&self) -> Vec<(String, String)> {
         Vec::new()
@@ -63,11 +60,11 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    fn of(manager: &Manager, client: &str, may_fund: bool) -> Result<Self> {
-        let limits = manager.snapshot()?.settings.limits_of(client);
+    fn of(manager: &Manager, client: &str, may_fund: bool) -> Self {
+        let limits = manager.snapshot.settings.limits_of(client);
         let has_payment_limit = !limits.payment_max.is_empty();
         let has_daily_limit = !limits.daily_max.is_empty();
-        Ok(Self { may_fund, has_payment_limit, has_daily_limit })
+        Self { may_fund, has_payment_limit, has_daily_limit }
     }
 
     /// Checks that the client may move money between two parties, each with the field that names
@@ -129,133 +126,6 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
     }
 }
 
-impl Manager {
-    /// Returns the problem for a request that repeats one of its `external_ids`, which names the
-    /// original. Its code is the same whatever else is wrong with the request.
-    fn duplicate(
-        &self,
-        kind: LabelKind,
-        external_ids: &[(String, String)],
-        is_wanted: impl Fn(RowKey) -> bool,
-    ) -> Result<Option<ErrorBody>> {
-        for (field, id) in external_ids {
-            let key = Some(RowKey::external_id(kind, id, self.user)).filter(|it| is_wanted(*it));
-            let original = key.map_or(Ok(None), |key| self.client.external_id(key));
-            if let Some(original) = original.map_err(problem::of_query)? {
-                let taken = problem::certain_failure(ResultCode::ExternalIdTaken, field);
-                let mut problem = taken.body.with_original(original_id(&original));
-                if let Some(noun) = self.unpaid_kind(&original) {
-                    problem.detail = format!(
-                        "The external id {id:?} belongs to a {noun}, which may not have been paid. \
-                         Look for its payment at /v1/payments?external_id=. To pay or capture it, \
-                         leave the external id out."
-                    );
-                }
-                return Ok(Some(problem));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns what has an external id, if that moves no money by itself.
-    fn unpaid_kind(&self, original: &ExternalIdRecord) -> Option<&'static str> {
-        let LabelSubject::Payment { transaction, operation } = original.subject else {
-            return None;
-        };
-        let body = self.client.transaction(transaction).ok()?.transaction.body;
-        match body.operations.get(operation as usize)? {
-            Operation::Reserve(_) => Some("hold"),
-            Operation::RequestPayment(_) => Some("payment request"),
-            _ => None,
-        }
-    }
-
-    /// Completes the problem of a transaction that was recorded as failed.
-    fn explain<T: RequestBody>(
-        &self,
-        receipt: &Receipt,
-        failure: ErrorBody,
-        (kind, external_ids): (LabelKind, &[(String, String)]),
-    ) -> Result<ErrorBody> {
-        let Some(outcome @ SubmitOutcome::Recorded { result, failed_operation: Some(index), .. }) =
-            failure.outcome.as_deref()
-        else {
-            return Ok(failure);
-        };
-        let taken = taken_external_id(&receipt.body, *index)
-            .filter(|_| *result == ResultCode::ExternalIdTaken);
-        if let Some(duplicate) = self.duplicate(kind, external_ids, |key| Some(key) == taken)? {
-            return Ok(duplicate.with_outcome(outcome.clone()));
-        }
-        let (operations, mut problem) = (&receipt.body.operations, failure.clone());
-        // The ledger does not tell which payee is unavailable, and names the first.
-        problem.field =
-            T::field_of(operations, *index).filter(|_| *result != ResultCode::WalletUnavailable);
-        if let Some(operation) = operations.get(*index as usize) {
-            problem.detail = self.remedy(operation, *result).unwrap_or(problem.detail);
-        }
-        Ok(match self.client.original_of(outcome) {
-            Some(original) => problem.with_original(original),
-            None => problem,
-        })
-    }
-
-    /// Describes a failure that only whoever runs the manager can mend.
-    fn remedy(&self, operation: &Operation, result: ResultCode) -> Option<String> {
-        let (user, treasury) = (self.user, self.treasury);
-        match (result, operation) {
-            (ResultCode::ClaimOpen, _) => Some(
-                "The payer owes money from a chargeback; see `owed` in its balances. Once it has \
-                 the funds, pay that with POST /v1/customers/{customer}/repay."
-                    .to_owned(),
-            ),
-            (ResultCode::WalletUnavailable, _) => Some(
-                "A payee cannot receive this money: it is frozen, closed, not approved, or would \
-                 exceed its balance limit. If it is a customer, check it and its balances."
-                    .to_owned(),
-            ),
-            (
-                ResultCode::QuotaExceeded,
-                Operation::CreateUser { .. } | Operation::SetAttribute { .. },
-            ) => {
-                let QuotasView { used, limits } = self.client.user(user).ok()?.quotas?;
-                let counted = match operation {
-                    Operation::CreateUser { .. } => Resource::Users,
-                    _ => Resource::Attributes,
-                };
-                let is_full = used.get(counted) >= limits.get(counted);
-                let quota = if is_full { counted } else { Resource::StorageBytes };
-                let (name, limit) = (quota.name(), limits.get(quota));
-                Some(format!(
-                    "The manager has used up its quota '{name}' of {limit}. An operator can lift \
-                     it: kanjo user quota {user} --set {name}=unlimited"
-                ))
-            }
-            (
-                ResultCode::InsufficientFunds,
-                &Operation::Transfer { token, from, to, amount, .. },
-            ) => {
-                let ProvenToken { symbol, decimals, .. } = self.token_of(token).ok()?;
-                let amount = amount.to_decimal(decimals);
-                if from == treasury {
-                    return Some(format!(
-                        "The treasury cannot pay {amount} {symbol}. Have the issuer fund it: kanjo \
-                         token issue {symbol} {treasury} AMOUNT"
-                    ));
-                }
-                let token = (to == treasury).then(|| self.client.token(token).ok()).flatten()?;
-                token.policy.fee.filter(|fee| fee.treasury != Some(treasury)).map(|_| {
-                    format!(
-                        "The payer lacks {amount} {symbol} and the fee on it. The issuer can exempt \
-                         withdrawals: kanjo token policy set {symbol} --fee-treasury {treasury}"
-                    )
-                })
-            }
-            _ => None,
-        }
-    }
-}
-
 impl<T: RequestBody> Command<T> {
     /// Returns the name of the client.
     pub(super) fn client(&self) -> String {
@@ -272,66 +142,144 @@ impl<T: RequestBody> Command<T> {
             if let Some(problem) = manager.duplicate(label_kind, &body.external_ids(), |_| true)? {
                 return Err(problem.into());
             }
-            let plan = plan(manager, Rights::of(manager, &client, may_fund)?, body)?;
+            let plan = plan(manager, Rights::of(manager, &client, may_fund), body)?;
             manager.dry_run(&client, plan.into()).map(Json)
         })
         .await
     }
 
     /// Executes the operations that `plan` returns. `render` describes the successful transaction,
-    /// which for a repeat is the first one, and may use only facts that never change.
+    /// which for a repeat is the first one, and may use only facts that never change. Both are
+    /// [tried with the caches](cached_or_blocking) first.
     pub(super) async fn run<P: Into<Plan>, R: Serialize>(
         self,
-        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
-        render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
+        plan: impl Fn(&Manager, Rights, T) -> Result<P> + Send + Sync + 'static,
+        render: impl Fn(&Manager, &Receipt) -> Result<R> + Send + Sync + 'static,
     ) -> Result<Response> {
-        self.respond(plan, |manager, receipt| render(manager, receipt).map(Json)).await
+        self.respond(plan, move |manager, receipt| render(manager, receipt).map(Json)).await
     }
 
     /// Works like [`Command::run`], with a `render` that chooses the status too.
     pub(super) async fn respond<P: Into<Plan>, R: IntoResponse>(
         self,
-        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
-        render: impl FnOnce(&Manager, &Receipt) -> Result<R> + Send + 'static,
+        plan: impl Fn(&Manager, Rights, T) -> Result<P> + Send + Sync + 'static,
+        render: impl Fn(&Manager, &Receipt) -> Result<R> + Send + Sync + 'static,
     ) -> Result<Response> {
-        let Self { api, may_fund, intent, label_kind, body } = self;
-        let admitted = api.commands.admit(&intent.client).await?;
-        let respond = move |manager: &Manager| {
+        let admitted = self.api.commands.admit(&self.intent.client).await?;
+        let execution = Arc::new(Execution {
+            command: self,
+            plan: Box::new(move |manager, rights, body| {
+                plan(manager, rights, body).map(Into::into)
+            }),
+            render: Box::new(move |manager, receipt| Ok(render(manager, receipt)?.into_response())),
+        });
+        // A task of its own runs to its end even if the client hangs up.
+        finish(tokio::spawn(async move {
             let _admitted = admitted;
-            let external_ids = body.external_ids();
-            let rights = Rights::of(manager, &intent.client, may_fund);
-            let plan = rights.and_then(|rights| plan(manager, rights, body));
-            let receipt = match manager.execute(&intent, plan.map(Into::into)) {
-                // The first request may have used up a limit, ended a hold or closed a wallet.
-                Err(error) if may_hide_duplicate(&error.body) => {
-                    let duplicate = manager.duplicate(label_kind, &external_ids, |_| true)?;
-                    return Err(duplicate.map_or(error, ApiError::from));
+            let session = execution.command.api.service.session();
+            match execution.clone().attempt().await {
+                // It had no effect, because it was planned before a restore of the ledger.
+                Err(error) if error.body.code == LEDGER_UNAVAILABLE && session.has_ended() => {
+                    execution.attempt().await
                 }
-                receipt => receipt?,
-            };
-            let response = match receipt.failure.clone() {
-                Some(failure) => {
-                    let ids = (label_kind, &external_ids[..]);
-                    ApiError::from(manager.explain::<T>(&receipt, failure, ids)?).into_response()
-                }
-                None => {
-                    // Money has moved, so no error may say that nothing happened.
-                    let unknown = |it: ApiError| match it.body.code.as_str() {
-                        code if code == Refusal::IdempotencyConflict.code() => it,
-                        _ => problem::outcome_unknown(receipt.id, it.body.detail),
-                    };
-                    render(manager, &receipt).map_err(unknown)?.into_response()
-                }
-            };
-            let replayed = receipt.is_replayed.then_some([(REPLAYED_HEADER, "true")]);
-            Ok((replayed, response).into_response())
-        };
-        api.blocking(respond).await
+                response => response,
+            }
+        }))
+        .await
     }
 }
 
-/// Returns whether a problem would make a client think that its request has never succeeded.
-fn may_hide_duplicate(problem: &ErrorBody) -> bool {
-    (403..500).contains(&problem.status)
-        && !["forbidden", Refusal::IdempotencyConflict.code()].contains(&problem.code.as_str())
+type Planner<T> = dyn Fn(&Manager, Rights, T) -> Result<Plan> + Send + Sync;
+type Renderer = dyn Fn(&Manager, &Receipt) -> Result<Response> + Send + Sync;
+
+/// A command with the functions of its route.
+struct Execution<T> {
+    command: Command<T>,
+    plan: Box<Planner<T>>,
+    render: Box<Renderer>,
+}
+
+impl<T: RequestBody> Execution<T> {
+    /// Plans, submits and responds. With warm caches, a success takes no thread.
+    async fn attempt(self: Arc<Self>) -> Result<Response> {
+        let (api, own) = (self.command.api.clone(), self.clone());
+        let manager = Manager::new(&api.service, Mode::Cached)?;
+        let submitted = match cached_or_blocking(manager, move |it| own.prepare(it)).await {
+            // No response must say that nothing happened.
+            Ok(order) => Ok(api
+                .service
+                .batcher
+                .submit(order)
+                .await
+                .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)))),
+            Err(error) => Err(error),
+        };
+        match submitted {
+            Ok(submission) if submission.has_succeeded() => {
+                let manager = Manager::of(&api.service, &submission.order, Mode::Cached);
+                let (id, receipt) = (submission.id, submission.into_receipt()?);
+                let rendered = cached_or_blocking(manager, move |it| (self.render)(it, &receipt));
+                rendered.await.map_err(|error| after_success(id, error))
+            }
+            submitted => {
+                let manager = match &submitted {
+                    Ok(submission) => Manager::of(&api.service, &submission.order, Mode::Blocking),
+                    Err(_) => Manager::new(&api.service, Mode::Blocking)?,
+                };
+                finish(tokio::task::spawn_blocking(move || self.conclude(&manager, submitted)))
+                    .await
+            }
+        }
+    }
+
+    fn prepare(&self, manager: &Manager) -> Result<Order> {
+        let Command { may_fund, intent, body, .. } = &self.command;
+        let rights = Rights::of(manager, &intent.client, *may_fund);
+        manager.prepare(intent, (self.plan)(manager, rights, body.clone())?)
+    }
+
+    /// Responds to a request that is a repeat, has failed, or has to be signed again.
+    fn conclude(&self, manager: &Manager, submitted: Result<Submission>) -> Result<Response> {
+        let Command { intent, label_kind, body, .. } = &self.command;
+        let external_ids = body.external_ids();
+        let receipt = match manager.conclude(intent, submitted) {
+            // The first request may have used up a limit, ended a hold or closed a wallet.
+            Err(error) if may_hide_duplicate(&error.body) => {
+                let duplicate = manager.duplicate(*label_kind, &external_ids, |_| true)?;
+                return Err(duplicate.map_or(error, ApiError::from));
+            }
+            receipt => receipt?,
+        };
+        let response = match receipt.failure.clone() {
+            Some(failure) => {
+                let ids = (*label_kind, &external_ids[..]);
+                ApiError::from(manager.explain::<T>(&receipt, failure, ids)?).into_response()
+            }
+            None => (self.render)(manager, &receipt).map_err(|it| after_success(receipt.id, it))?,
+        };
+        let replayed = receipt.is_replayed.then_some([(REPLAYED_HEADER, "true")]);
+        Ok((replayed, response).into_response())
+    }
+}
+
+/// Runs `work` at once if the caches suffice, and otherwise again on a thread that may block.
+async fn cached_or_blocking<T: Send + 'static>(
+    manager: Manager,
+    work: impl Fn(&Manager) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    match work(&manager) {
+        Err(error) if error.body.code == problem::WOULD_WAIT => {
+            finish(tokio::task::spawn_blocking(move || work(&manager.blocking()))).await
+        }
+        result => result,
+    }
+}
+
+/// Translates an error after the transaction `id` has succeeded. Money has moved, so no error may
+/// say that nothing happened.
+fn after_success(id: TransactionId, error: ApiError) -> ApiError {
+    match error.body.code == Refusal::IdempotencyConflict.code() {
+        true => error,
+        false => problem::outcome_unknown(id, error.body.detail),
+    }
 }

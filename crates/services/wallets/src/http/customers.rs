@@ -6,13 +6,13 @@ use super::payee_names::Name;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
-use crate::parties::{Address, Party, check_external_id, creation};
+use crate::parties::{Party, check_external_id, creation};
 use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use kanjo_api::accounts::AccountQuery;
+use kanjo_api::accounts::{AccountQuery, WalletOwner};
 use kanjo_api::{BalanceView, FreezeView, TokenRef, WalletView, schema};
 use kanjo_custody::Kind;
 use kanjo_http::extract::{Path, Query};
@@ -20,7 +20,7 @@ use kanjo_types::interbank::BANKS_MAX;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Direction;
 use kanjo_types::record::{RowKey, Table};
-use kanjo_types::{Operation, Record, SignedAmount, TokenId, UserId, WalletId};
+use kanjo_types::{Operation, Record, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ labelled_request! {
 }
 
 /// The new category and metadata of a customer. What is left out is removed.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CustomerUpdate {
     /// The category.
@@ -86,7 +86,7 @@ pub(super) struct CustomerDetails {
 }
 
 /// The bank to name for a wallet.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewBank {
     /// A customer's id or external id, or `treasury`. New customers get the treasury's bank.
@@ -182,17 +182,16 @@ impl Manager {
         Customer { id, wallet: WalletId::derive(self.chain, id, 0), label }
     }
 
-    /// Describes a customer as it is now.
-    pub(super) fn customer_details(&self, id: UserId) -> Result<CustomerDetails> {
-        let label = self.client.user(id).map_err(problem::of_query)?.label;
-        let customer = self.customer_view(id, label);
-        let WalletView { closed, banks, .. } = self.wallet(customer.wallet)?;
+    /// Describes the customer who owns a wallet.
+    pub(super) fn customer_details(&self, account: WalletOwner) -> Result<CustomerDetails> {
+        let WalletOwner { owner, closed, banks, .. } = account;
+        let customer = self.customer_view(owner.id, owner.label);
         Ok(CustomerDetails { customer, closed, banks: self.symbols(&banks)? })
     }
 
     /// Returns a wallet with its first page of balances.
     pub(super) fn wallet(&self, wallet: WalletId) -> Result<WalletView> {
-        self.client.wallet_page(wallet, Default::default()).map_err(problem::of_query)
+        self.node()?.wallet_page(wallet, Default::default()).map_err(problem::of_query)
     }
 
     fn symbols(&self, tokens: &[TokenId]) -> Result<Vec<String>> {
@@ -202,10 +201,7 @@ impl Manager {
     /// Returns the present balances of a wallet.
     pub(super) fn balances(&self, wallet: WalletId) -> Result<Vec<Balance>> {
         let balance = |view: BalanceView| Balance {
-            balance: SignedDecimal::new(
-                SignedAmount::between(view.overdraft.0, view.balance.0),
-                view.decimals,
-            ),
+            balance: SignedDecimal::new(view.balance, view.decimals),
             held: Decimal::new(view.reserved, view.decimals),
             available: Decimal::new(view.available, view.decimals),
             booked: SignedDecimal::new(view.booked, view.decimals),
@@ -214,7 +210,7 @@ impl Manager {
             freezes: view.freezes,
             token: view.symbol,
         };
-        let view = self.client.wallet(wallet).map_err(problem::of_query)?;
+        let view = self.node()?.wallet(wallet).map_err(problem::of_query)?;
         Ok(view.balances.into_iter().map(balance).collect())
     }
 }
@@ -232,7 +228,7 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         }
         // A predictable number would let a stranger register the user first. The manager's is 0.
         let number = getrandom::u64().map_err(problem::signing_unavailable)?.max(1);
-        let key = manager.snapshot()?.settings.newest_key();
+        let key = manager.snapshot.settings.newest_key();
         let label = |target| request.label().on(target);
         let banks = manager.named_banks()?;
         let operations = creation(manager.chain, key, number, label, committed.as_ref(), banks);
@@ -243,10 +239,10 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
             return Err(unexpected(receipt));
         };
         let label = Label::of(&receipt.body);
-        let wallet = manager.created(*owner, label.external_id.clone())?.wallet;
-        if let Some(name) = name {
-            manager.publish_name(&client, receipt, *owner, name)?;
+        if let Some(name) = &name {
+            manager.publish_name(&client, receipt, *owner, name.clone())?;
         }
+        let wallet = manager.assigned(*owner, label.external_id.clone()).wallet;
         Ok(Customer { id: *owner, wallet, label })
     };
     command.run(plan, render).await
@@ -256,7 +252,7 @@ impl Manager {
     /// Returns the banks that the treasury has named. Those whose tokens it holds do not count,
     /// because anyone can issue a token to it.
     fn named_banks(&self) -> Result<Vec<TokenId>> {
-        let row = self.client.record(Table::WalletBanks, RowKey::wallet(self.treasury));
+        let row = self.node()?.record(Table::WalletBanks, RowKey::wallet(self.treasury));
         Ok(match problem::optional(row)?.map(|it| it.record) {
             Some(Record::WalletBank(named)) => named.tokens,
             Some(_) | None => Vec::new(),
@@ -334,7 +330,11 @@ pub(super) async fn get(
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<CustomerDetails>> {
     api.blocking(move |manager| {
-        manager.customer_details(manager.customer(&path.customer, "customer")?.0).map(Json)
+        let unknown = || problem::unknown_value("customer", "customer", &path.customer);
+        let wallet = manager.customer(&path.customer, "customer")?.1.wallet;
+        let account = manager.owner_of(wallet)?.ok_or_else(unknown)?;
+        manager.learn(&account)?.customer.ok_or_else(unknown)?;
+        manager.customer_details(account).map(Json)
     })
     .await
 }
@@ -351,11 +351,11 @@ pub(super) async fn list(
         let (own, limit) = (Some(manager.user), limit.or(Some(PAGE_DEFAULT)));
         let query =
             AccountQuery { external_id, category, cursor, limit, namespace: own, parent: own };
-        let page = manager.client.users(&query).map_err(problem::of_query)?;
+        let page = manager.node()?.users(&query).map_err(problem::of_query)?;
         let mut customers = Vec::new();
         for user in page.users {
             // The manager's user may also have registered users who hold their own keys.
-            if manager.find(Address::Customer(user.id))?.is_some() {
+            if manager.as_customer(&user)?.is_some() {
                 customers.push(manager.customer_view(user.id, user.label));
             }
         }

@@ -10,8 +10,10 @@ use super::command::Command;
 use super::exchanges::{NewExchange, plan_transfers};
 use super::fields::Decimal;
 use super::holds::{NewHold, plan_hold};
-use super::payments::{NewPayment, NewRefund, plan_payment, plan_refund};
+use super::payments::{NewPayment, plan_payment};
+use super::refunds::{NewRefund, plan_refund};
 use super::splits::{NewSplit, plan_split};
+use crate::batcher::lookup_in;
 use crate::manager::Manager;
 use crate::parties::Party;
 use crate::plan::Plan;
@@ -79,9 +81,9 @@ impl Manager {
     pub(super) fn dry_run(&self, client: &str, plan: Plan) -> Result<DryRun> {
         let Plan { operations, assessment } = plan;
         let operations = self.body(operations, None, 0)?.operations;
-        let limits = self.snapshot()?.settings.limits_of(client);
-        self.custodian
-            .check(client, &limits, &assessment, &self.tokens_of(&assessment)?)
+        let limits = self.snapshot.settings.limits_of(client);
+        (self.service.custodian)
+            .check(client, &limits, &assessment, &lookup_in(&self.tokens_of(&assessment)?))
             .map_err(|error| problem::of_custody(error.into()))?;
         let payees = operations.iter().flat_map(payees).map(|wallet| self.party_of(wallet));
         let are_own = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external);
@@ -90,10 +92,11 @@ impl Manager {
         let crosses_banks = |it: &kanjo_api::dry_run::DryRun| {
             it.movements.iter().any(|it| it.payee_token.is_some())
         };
-        let complete = are_own.then(|| self.client.dry_run(&request));
+        let node = self.node()?;
+        let complete = are_own.then(|| node.dry_run(&request));
         let complete = complete.filter(|it| !it.as_ref().is_ok_and(crosses_banks));
         let is_complete = complete.is_some();
-        let tried = complete.unwrap_or_else(|| self.client.restricted_dry_run(&request));
+        let tried = complete.unwrap_or_else(|| node.restricted_dry_run(&request));
         let tried = tried.map_err(|error| match error {
             // The field would be one of the transaction, not of the request.
             ClientError::Refused { status: 422, body } => {

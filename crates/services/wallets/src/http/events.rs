@@ -1,6 +1,7 @@
 //! Events: what has happened to the manager's customers and their money.
 //!
-//! The manager stores none. It translates those of a node, and keeps their ids.
+//! The manager stores none. It translates those of a node, which carry their objects, and keeps
+//! their ids.
 //!
 //! # Invariants
 //! - Every object in an event is built by the code that builds it for its route.
@@ -9,23 +10,23 @@
 use super::Api;
 use super::customers::{Balance, CustomerDetails};
 use super::holds::HoldDetails;
-use super::kinds::MovementKind;
+use super::movements::{PaymentDetails, wallets_of};
 use super::payment_requests::PaymentRequest;
-use super::payments::PaymentDetails;
 use super::schedules::Schedule;
-use crate::manager::Manager;
-use crate::parties::{Address, Party};
+use crate::manager::{Manager, Mode};
+use crate::parties::Party;
 use crate::problem::{self, Result};
+use crate::service::Service;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::events::{Event as NodeEvent, EventId, EventType};
+use kanjo_api::events::{Event as NodeEvent, EventId, EventObjects, EventType};
+use kanjo_api::payments::{MovementKind, MovementView};
 use kanjo_api::{PAGE_MAX, schema};
 use kanjo_client::EventQuery;
-use kanjo_events::{Failure, Message, Translator, TypePattern};
+use kanjo_events::{Failure, Message, Restored, Translator, TypePattern};
 use kanjo_http::extract::Query;
-use kanjo_types::journal::PostingKind;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
-use kanjo_types::{PaymentId, ResultCode, TransactionId};
+use kanjo_types::{ResultCode, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -34,8 +35,8 @@ use utoipa::{IntoParams, ToSchema};
 
 /// The number of a node's events that are examined for a page, unless the request says otherwise.
 const PAGE_DEFAULT: usize = 50;
-/// Maximum number of events that are translated at once. Each needs a request to a node.
-const THREADS_MAX: usize = 8;
+/// The type of the notice that every webhook gets after a restore.
+const RESTORED: &str = "ledger.restored";
 
 /// The objects of events, each with what can happen to it.
 const TYPES: &[(&str, &str)] = &[
@@ -110,11 +111,25 @@ pub(super) struct Event {
 
 /// The body of a webhook request, as Standard Webhooks recommends it.
 #[derive(Serialize)]
-struct Notification<'a> {
+struct Notification<'a, T> {
     #[serde(rename = "type")]
     kind: &'a str,
     timestamp: String,
-    data: &'a Event,
+    data: &'a T,
+}
+
+/// The notice of a restore. It precedes all events of the restored ledger.
+#[derive(Serialize)]
+struct RestoreNotice {
+    id: EventId,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    /// The time of the restore.
+    time_ms: u64,
+    /// The last block that was kept.
+    height: u64,
+    /// Whatever came after this id is lost, and its new events follow it.
+    resume_after: EventId,
 }
 
 /// A page of events, oldest first.
@@ -213,188 +228,128 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
     })
 }
 
-/// Treats an object whose block the ledger has pruned as missing, so that later events can follow.
-pub(super) fn unless_pruned<T>(result: Result<Option<T>>) -> Result<Option<T>> {
-    result.or_else(|error| if error.body.status == 410 { Ok(None) } else { Err(error) })
+/// Returns the wallets that an event concerns, beginning with that of its user.
+fn wallets_in(event: &NodeEvent) -> impl Iterator<Item = WalletId> {
+    let objects = event.objects.as_deref();
+    let account = objects.and_then(|it| it.account.as_ref()).map(|it| it.wallet);
+    let hold = objects.and_then(|it| it.hold.as_ref()).filter(|_| event.hold_change.is_some());
+    let of_hold = hold.into_iter().flat_map(|it| [it.from, it.to]);
+    account.into_iter().chain(event.wallets.iter().copied()).chain(of_hold)
 }
 
 impl Manager {
-    /// Returns the manager's own wallets among those that an event concerns.
-    fn own_parties(&self, event: &NodeEvent) -> Result<Vec<Party>> {
-        let mut parties = Vec::new();
-        let mut wallets = event.wallets.clone();
-        if let Some(change) = &event.hold_change {
-            let hold = unless_pruned(problem::optional(self.client.hold(change.hold)))?;
-            wallets.extend(hold.into_iter().flat_map(|it| [it.from, it.to]));
-        } else if let Some(user) = event.user {
-            parties.extend(self.find(Address::Customer(user))?);
-        }
-        for wallet in wallets {
-            parties.extend(self.find(Address::Wallet(wallet))?.filter(|it| !it.is_external()));
-        }
-        Ok(parties)
-    }
-
-    /// Returns the kind of the payment or other movement that an event is about.
-    fn kind_in(&self, event: &NodeEvent) -> Result<Option<MovementKind>> {
-        if let Some(it) = &event.movement {
-            return self
-                .kind_of(it.kind, [it.from, it.to], &it.reference, it.item.is_some())
-                .map(Some);
-        }
-        let Some(it) = &event.payment else { return Ok(None) };
-        // A capture has an item, but a part of a split has none.
-        let kind = event.entries.last().map_or(PostingKind::Payment, |entry| entry.kind);
-        let (sides, reference) = ([it.from, it.to].map(Some), it.reference.as_deref());
-        self.kind_of(kind, sides, reference.unwrap_or_default(), it.item.is_some()).map(Some)
-    }
-
-    /// Adds the movements that `source` is about.
-    fn add_payments(&self, source: &NodeEvent, event: &mut Event) -> Result<()> {
-        let read = |id: Option<PaymentId>| {
-            let Some(id) = id else { return Ok(None) };
-            let view = unless_pruned(problem::optional(self.client.movement(id)))?;
-            let at = (source.height, source.id.position);
-            view.map_or(Ok(None), |view| self.details(view.as_of(at), None))
-        };
-        let in_transaction = |posting| PaymentId { transaction: source.transaction_id, posting };
-        let made = match source.kind {
-            // Each attempt of the manager's transactions has one event, and in the same order.
-            EventType::PaymentDeclined
-            | EventType::FundsDeclined
-            | EventType::RefundDeclined
-            | EventType::HoldDeclined => Some(in_transaction(source.id.part)),
-            EventType::ScheduleBounced => Some(in_transaction(0)),
-            _ => source
-                .movement
-                .as_ref()
-                .and(source.entries.first())
-                .map(|it| in_transaction(it.posting)),
-        };
-        let payment = source.payment.as_ref().and_then(|it| it.id);
-        if matches!(source.kind, EventType::PaymentRefunded | EventType::RefundDeclined) {
-            (event.payment, event.refund) = (read(payment)?, read(made)?);
-        } else {
-            event.payment = read(payment.or(made))?;
-        }
-        Ok(())
-    }
-
-    /// Adds the hold, request, schedule or customer that `source` is about. Returns `false` if
-    /// the manager's routes would not show it.
-    fn add_subject(
-        &self,
-        source: &NodeEvent,
-        parties: &[Party],
-        event: &mut Event,
-    ) -> Result<bool> {
-        let at = (source.height, source.id.position);
-        let hold = source.hold.as_ref().and_then(|it| it.id);
-        if let Some(id) = hold.or(source.hold_change.as_ref().map(|it| it.hold)) {
-            let Some(view) = unless_pruned(problem::optional(self.client.hold(id)))? else {
-                return Ok(true);
-            };
-            event.hold = self.hold_details(view.as_of(at, source.hold.as_deref()))?;
+    /// Adds the objects of `source`. Returns `false` if the manager's routes would not show them.
+    fn add_objects(&self, source: NodeEvent, event: &mut Event) -> Result<bool> {
+        let EventObjects { payment, refund, hold, payment_request, schedule, account } =
+            source.objects.map(|it| *it).unwrap_or_default();
+        let details = |it: Option<MovementView>| it.map_or(Ok(None), |it| self.details(it, None));
+        (event.payment, event.refund) = (details(payment)?, details(refund)?);
+        if let Some(hold) = hold {
+            event.hold = self.hold_details(*hold)?;
             return Ok(event.hold.is_some());
         }
-        if let Some(request) = &source.payment_request {
-            event.payment_request = unless_pruned(self.current_request(request.id))?;
-            if let Some(it) = &mut event.payment_request {
-                it.payment.clone_from(&event.payment);
-                if source.kind == EventType::PaymentRequestCreated {
-                    (it.status, it.payment) = (PaymentRequestStatus::Open, None);
-                }
+        if let Some(view) = payment_request {
+            let mut request = self.request(*view, event.payment.clone())?;
+            if source.kind == EventType::PaymentRequestCreated {
+                (request.status, request.payment) = (PaymentRequestStatus::Open, None);
             }
-        } else if let Some(id) = source.schedule.as_ref().and_then(|it| it.id) {
-            event.schedule = unless_pruned(self.schedule_in(source.transaction_id, id))?;
+            event.payment_request = Some(request);
+        } else if let Some(view) = schedule {
+            event.schedule = self.schedule(*view)?;
         } else if event.kind.starts_with("customer.") {
-            let Some((id, party)) = parties.first().and_then(|it| Some((it.customer?, it))) else {
+            let Some(account) = account else { return Ok(false) };
+            let party = self.party_of(account.wallet)?;
+            if party.customer.is_none() {
                 return Ok(false);
-            };
-            event.customer = Some(self.customer_details(id)?);
-            event.balances =
-                source.freeze.as_ref().map(|_| self.balances(party.wallet)).transpose()?;
+            }
+            event.external_id = party.external_id;
+            event.balances = source.freeze.map(|_| self.balances(account.wallet)).transpose()?;
+            event.customer = Some(self.customer_details(*account)?);
+        } else if source.kind == EventType::ClaimPaid {
+            event.external_id = event.payment.as_ref().and_then(PaymentDetails::external_id);
         }
         Ok(true)
     }
 
-    /// Translates an event, unless it concerns none of the manager's wallets or has none of the
-    /// `types`. Also returns those wallets.
-    fn event(
-        &self,
-        source: &NodeEvent,
-        types: &[TypePattern],
-    ) -> Result<Option<(Event, Vec<Party>)>> {
+    /// Returns the manager's name for an event, unless it has none, or none of the `types`.
+    fn selected_type(&self, source: &NodeEvent, types: &[TypePattern]) -> Option<String> {
         let is_foreign_failure = source.failed_operation.is_some() && source.author != self.user;
-        if is_foreign_failure || type_of(source.kind, None).is_none() {
-            return Ok(None);
-        }
-        self.client.require_height(source.height);
-        let parties = self.own_parties(source)?;
-        if parties.is_empty() {
-            return Ok(None);
-        }
-        let kind = type_of(source.kind, self.kind_in(source)?);
-        let Some(kind) = kind.filter(|it| TypePattern::any_matches(types, it)) else {
-            return Ok(None);
-        };
-        let mut event = Event {
-            id: source.id,
-            kind,
-            time_ms: source.time_ms,
-            transaction_id: source.transaction_id,
-            result: source.result,
-            external_id: source.external_id.clone().filter(|_| source.namespace == Some(self.user)),
-            payment: None,
-            refund: None,
-            hold: None,
-            payment_request: None,
-            schedule: None,
-            customer: None,
-            balances: None,
-        };
-        self.add_payments(source, &mut event)?;
-        let is_shown = self.add_subject(source, &parties, &mut event)?;
-        if source.kind == EventType::ClaimPaid {
-            event.external_id = event.payment.as_ref().and_then(PaymentDetails::external_id);
-        } else if event.customer.is_some() {
-            event.external_id = parties.first().and_then(|it| it.external_id.clone());
-        }
-        Ok(is_shown.then_some((event, parties)))
+        let kind = source.objects.as_ref().and_then(|it| it.payment.as_ref()).map(|it| it.kind);
+        let name = type_of(source.kind, kind);
+        name.filter(|it| !is_foreign_failure && TypePattern::any_matches(types, it))
     }
 
-    /// Translates events in order, on several threads.
+    /// Translates those events that have one of the `types` and concern the manager's wallets, each
+    /// with those wallets.
     fn events(
         &self,
-        sources: &[NodeEvent],
+        sources: Vec<NodeEvent>,
         types: &[TypePattern],
     ) -> Result<Vec<(Event, Vec<Party>)>> {
-        let translate = |chunk: &[NodeEvent]| -> Result<Vec<_>> {
-            chunk.iter().filter_map(|it| self.event(it, types).transpose()).collect()
-        };
-        let mut chunks = sources.chunks(sources.len().div_ceil(THREADS_MAX).max(THREADS_MAX));
-        let first = chunks.next().unwrap_or_default();
-        std::thread::scope(|scope| {
-            let threads: Vec<_> =
-                chunks.map(|chunk| scope.spawn(move || translate(chunk))).collect();
-            let mut events = translate(first)?;
-            for thread in threads {
-                events.extend(thread.join().unwrap_or_else(|it| std::panic::resume_unwind(it))?);
+        self.node()?.require_height(sources.last().map_or(0, |it| it.height));
+        let selected =
+            sources.into_iter().filter_map(|it| Some((self.selected_type(&it, types)?, it)));
+        let selected: Vec<_> = selected.collect();
+        let objects = || selected.iter().filter_map(|(_, it)| it.objects.as_deref());
+        for account in objects().filter_map(|it| it.account.as_ref()) {
+            self.learn(account)?;
+        }
+        let paying = objects().flat_map(|it| it.payment.iter().flat_map(wallets_of));
+        self.prefetch(selected.iter().flat_map(|(_, it)| wallets_in(it)).chain(paying))?;
+        let mut events = Vec::new();
+        for (kind, source) in selected {
+            let parties = wallets_in(&source).map(|wallet| self.party_of(wallet));
+            let mut parties = parties.collect::<Result<Vec<_>>>()?;
+            parties.retain(|it| !it.is_external());
+            let mut event = Event {
+                id: source.id,
+                kind,
+                time_ms: source.time_ms,
+                transaction_id: source.transaction_id,
+                result: source.result,
+                external_id: source
+                    .external_id
+                    .clone()
+                    .filter(|_| source.namespace == Some(self.user)),
+                payment: None,
+                refund: None,
+                hold: None,
+                payment_request: None,
+                schedule: None,
+                customer: None,
+                balances: None,
+            };
+            if !parties.is_empty() && self.add_objects(source, &mut event)? {
+                events.push((event, parties));
             }
-            Ok(events)
-        })
+        }
+        Ok(events)
     }
+}
+
+/// Translates a page that has just been fetched. Its response may have been the first from a
+/// restored ledger, so the timeline is taken only now.
+fn translate(
+    service: &Arc<Service>,
+    sources: Vec<NodeEvent>,
+    types: &[TypePattern],
+) -> Result<Vec<(Event, Vec<Party>)>> {
+    Manager::new(service, Mode::Blocking)?.events(sources, types)
 }
 
 /// Turns a node's events into the messages of one of the manager's webhooks.
 pub(crate) struct EventTranslator {
-    pub manager: Arc<Manager>,
+    pub service: Arc<Service>,
     pub types: Vec<TypePattern>,
 }
 
 impl Translator for EventTranslator {
+    fn wants_objects(&self) -> bool {
+        true
+    }
+
     fn translate(&self, events: Vec<NodeEvent>) -> std::result::Result<Vec<Message>, Failure> {
-        let events = self.manager.events(&events, &self.types);
+        let events = translate(&self.service, events, &self.types);
         let message = |(event, parties): (Event, Vec<Party>)| {
             // The treasury takes part in every top-up, so it would put them all in one sequence.
             let keys = parties.iter().filter_map(|it| Some(it.customer?.0)).collect();
@@ -403,6 +358,19 @@ impl Translator for EventTranslator {
             Message::new(event.id, event.kind.clone(), keys, &body)
         };
         Ok(events.map_err(|it| Failure::new(it.body.detail))?.into_iter().map(message).collect())
+    }
+
+    fn restore_notice(&self) -> Option<fn(&Restored) -> Message> {
+        Some(|restored| {
+            let (id, resume_after) = (restored.id(), restored.resume_after);
+            // A timeline is named after the time of its restore.
+            let time_ms = id.timeline;
+            let data =
+                RestoreNotice { id, kind: RESTORED, time_ms, height: id.height, resume_after };
+            let timestamp = kanjo_events::timestamp(time_ms);
+            let body = Notification { kind: RESTORED, timestamp, data: &data };
+            Message::new(id, RESTORED.to_owned(), [].into(), &body)
+        })
     }
 }
 
@@ -419,8 +387,9 @@ pub(super) async fn list(
         let after = after.unwrap_or(EventId::START);
         let limit = limit.map_or(PAGE_DEFAULT, NonZeroUsize::get).min(PAGE_MAX);
         let query = EventQuery { after, wallet: None, limit, wait: wait.unwrap_or(false) };
-        let page = manager.client.events(&query).map_err(problem::of_query)?;
-        let events = manager.events(&page.events, &[])?.into_iter().map(|(it, _)| it).collect();
+        let page = manager.node()?.events_with_objects(&query).map_err(problem::of_query)?;
+        let events =
+            translate(&manager.service, page.events, &[])?.into_iter().map(|(it, _)| it).collect();
         Ok(Json(EventList { events, next_after: page.next_after, has_more: page.has_more }))
     })
     .await
@@ -441,7 +410,7 @@ mod tests {
         }
         assert_eq!(translated, BTreeSet::from_iter(type_names()));
         let page = include_str!("../../../../../docs/reference/wallets-manager.md");
-        for name in translated {
+        for name in translated.iter().map(String::as_str).chain([RESTORED]) {
             assert!(page.contains(&format!("`{name}`")), "{name}");
         }
     }

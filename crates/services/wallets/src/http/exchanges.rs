@@ -5,7 +5,7 @@
 
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, expires_ms, labelled_request};
-use super::payments::Payment;
+use super::movements::Payment;
 use super::unexpected;
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -43,7 +43,7 @@ labelled_request! {
 }
 
 /// An amount of a token. If the token has a fee, its payer pays that on top.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Money {
     /// The token.
@@ -128,8 +128,8 @@ pub(super) async fn create(command: Command<NewExchange>) -> Result<Response> {
         Ok(Plan { operations: request.label().around(bundle, customers), assessment })
     };
     let render = |manager: &Manager, receipt: &Receipt| {
-        let payments = <[_; 2]>::try_from(manager.payments_in(receipt.id, |_| true)?);
-        let [(paid, _), (received, _)] = payments.map_err(|_| unexpected(receipt))?;
+        let payments = <[_; 2]>::try_from(manager.payments_of(receipt)?);
+        let [paid, received] = payments.map_err(|_| unexpected(receipt))?;
         Ok(Exchange { paid, received, label: Label::of(&receipt.body), transaction_id: receipt.id })
     };
     command.run(plan, render).await

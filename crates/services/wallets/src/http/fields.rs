@@ -137,7 +137,7 @@ impl From<kanjo_api::journal::PaymentLabel> for Label {
 /// would not name the field at fault.
 macro_rules! labelled_request {
     ($(#[$($attribute:tt)*])* struct $name:ident { $($fields:tt)* }) => {
-        #[derive(Debug, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+        #[derive(Debug, Clone, serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
         $(#[$($attribute)*])*
         #[serde(deny_unknown_fields)]
         pub(super) struct $name {
@@ -172,7 +172,7 @@ macro_rules! labelled_request {
 pub(super) use labelled_request;
 
 /// The body of a request that has no fields.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NoFields {}
 

@@ -9,7 +9,7 @@
 use super::command::{Command, RequestBody, Rights};
 use super::fields::{Decimal, Label, NoFields, expires_ms, labelled_request};
 use super::lists::{ListParameters, Step, timeline};
-use super::payments::Payment;
+use super::movements::Payment;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -73,7 +73,7 @@ labelled_request! {
 }
 
 /// An increase or a decrease of a hold.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Adjustment {
     /// The amount to add or to release.
@@ -81,7 +81,7 @@ pub(super) struct Adjustment {
 }
 
 /// The new expiry of a hold.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Extension {
     /// Seconds from now. That must be later than its present expiry.
@@ -199,7 +199,7 @@ impl Manager {
     }
 
     fn hold_record(&self, id: PendingId) -> Result<Option<Box<PendingRecord>>> {
-        let record = self.prover.record(Table::PendingPayments, RowKey::item(id.0));
+        let record = self.prover()?.record(Table::PendingPayments, RowKey::item(id.0));
         let Some(Record::Pending(it)) = record.map_err(problem::of_proof)? else { return Ok(None) };
         Ok(Some(it))
     }
@@ -234,12 +234,12 @@ impl Manager {
         let Some(payer) = hold.from.customer.filter(|_| may_sign) else { return Ok(None) };
         // During a rotation, the revocation can come just before the capture.
         let revocation =
-            || problem::optional(self.client.record(Table::Revocations, RowKey::user(payer)));
-        if !self.snapshot()?.settings.is_rotating() && revocation()?.is_none() {
+            || problem::optional(self.node()?.record(Table::Revocations, RowKey::user(payer)));
+        if !self.snapshot.settings.is_rotating() && revocation()?.is_none() {
             return Ok(None);
         }
         // A suspended user cannot sign, but its undisputed holds can be captured.
-        let suspension = self.client.user(payer).map_err(problem::of_query)?.suspension;
+        let suspension = self.node()?.user(payer).map_err(problem::of_query)?.suspension;
         Ok(suspension.is_none().then_some(payer))
     }
 
@@ -319,7 +319,7 @@ impl Manager {
 
     /// Describes one of the manager's holds as it is now.
     fn current(&self, id: PendingId) -> Result<Option<HoldDetails>> {
-        problem::optional(self.client.hold(id))?.map_or(Ok(None), |view| self.hold_details(view))
+        problem::optional(self.node()?.hold(id))?.map_or(Ok(None), |view| self.hold_details(view))
     }
 
     /// Describes the hold that a transaction changed, as that transaction left it.
@@ -494,7 +494,8 @@ pub(super) async fn find(
 ) -> Result<Json<HoldList>> {
     api.blocking(move |manager| {
         let page =
-            manager.client.holds(&manager.list_query(parameters)?).map_err(problem::of_query)?;
+            manager.node()?.holds(&manager.list_query(parameters)?).map_err(problem::of_query)?;
+        manager.prefetch(page.holds.iter().flat_map(|it| [it.from, it.to]))?;
         let mut holds = Vec::new();
         for view in page.holds {
             holds.extend(manager.hold_details(view)?);

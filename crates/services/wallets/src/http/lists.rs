@@ -80,9 +80,7 @@ impl Manager {
                 Err(ApiError::bad_request("A filter on the amount needs a token.", "token"))
             }
         };
-        // The author of a scheduled payment that failed is its payer, so the caller must select the
-        // manager's own among all failures.
-        let is_by_author = external_id.is_some() && status != Some(PaymentStatus::Failed);
+        let namespace = external_id.as_ref().map(|_| self.user);
         Ok(PaymentQuery {
             wallet: party.map(|party| party.wallet),
             token: parameters.token,
@@ -92,7 +90,7 @@ impl Manager {
             min_amount: units(parameters.min_amount, "min_amount")?,
             max_amount: units(parameters.max_amount, "max_amount")?,
             external_id,
-            namespace: is_by_author.then_some(self.user),
+            namespace,
             cursor,
             limit,
         })

@@ -7,15 +7,16 @@ mod customers;
 mod dry_runs;
 pub(crate) mod events;
 mod exchanges;
+mod failures;
 mod fields;
 mod holds;
-mod kinds;
-mod legs;
 mod lists;
 mod monitoring;
+mod movements;
 mod payee_names;
 mod payment_requests;
 mod payments;
+mod refunds;
 mod repayments;
 mod schedules;
 mod splits;
@@ -23,8 +24,9 @@ mod statements;
 mod webhooks;
 
 use crate::idempotency::Receipt;
-use crate::manager::Manager;
+use crate::manager::{Manager, Mode};
 use crate::problem::{self, CODES};
+use crate::service::Service;
 use crate::webhooks::Monitors;
 use axum::Router;
 use axum::routing::{get, post};
@@ -53,6 +55,7 @@ pub(crate) const ROUTES: Routes = &[
     ("GET", "/v1/openapi.json", Right::Open),
     ("GET", "/docs", Right::Open),
     ("GET", "/metrics", Right::Scope(Scope::Monitor)),
+    ("GET", "/v1/status", Right::Scope(Scope::Monitor)),
     ("POST", "/v1/customers", SUBMIT),
     ("POST", "/v1/customers/{customer}", SUBMIT),
     ("POST", "/v1/customers/{customer}/close", SUBMIT),
@@ -112,7 +115,7 @@ pub(crate) const ROUTES: Routes = &[
 
 /// The state of the handlers.
 struct Api {
-    manager: Arc<Manager>,
+    service: Arc<Service>,
     webhooks: Monitors,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
@@ -121,18 +124,21 @@ struct Api {
     commands: Arc<kanjo_limits::Throttle>,
 }
 
+/// Returns the result of a task. If that has panicked, the connection closes, which unlike any
+/// response leaves the outcome open.
+async fn finish<T>(task: tokio::task::JoinHandle<T>) -> T {
+    task.await.unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)))
+}
+
 impl Api {
     /// Runs `work` on a thread that may block. It runs to its end even if the client hangs up.
     async fn blocking<T: Send + 'static>(
-        self: &Arc<Self>,
-        work: impl FnOnce(&Manager) -> T + Send + 'static,
-    ) -> T {
-        let api = self.clone();
-        match tokio::task::spawn_blocking(move || work(&api.manager)).await {
-            Ok(done) => done,
-            // The connection closes, which unlike any response leaves the outcome open.
-            Err(error) => std::panic::resume_unwind(Box::new(error)),
-        }
+        &self,
+        work: impl FnOnce(&Manager) -> problem::Result<T> + Send + 'static,
+    ) -> problem::Result<T> {
+        let service = self.service.clone();
+        finish(tokio::task::spawn_blocking(move || work(&Manager::new(&service, Mode::Blocking)?)))
+            .await
     }
 }
 
@@ -148,23 +154,24 @@ impl Manager {
         receipt: &Receipt,
         select: impl FnMut(Record) -> Option<T>,
     ) -> problem::Result<T> {
-        let rows = self.client.transaction(receipt.id).map_err(problem::of_query)?.rows;
+        let rows = self.node()?.transaction(receipt.id).map_err(problem::of_query)?.rows;
         rows.into_iter().find_map(select).ok_or_else(|| unexpected(receipt))
     }
 }
 
 pub(crate) fn router(
-    manager: Arc<Manager>,
+    service: Arc<Service>,
     webhooks: Monitors,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
 ) -> Router {
     let (monitor, commands) = Default::default();
-    let api = Arc::new(Api { manager, webhooks, gate, limiter, monitor, commands });
+    let api = Arc::new(Api { service, webhooks, gate, limiter, monitor, commands });
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))
         .route("/metrics", get(monitoring::metrics))
+        .route("/v1/status", get(monitoring::status))
         .route("/v1/customers", post(customers::create).get(customers::list))
         .route("/v1/customers/{customer}", post(customers::update).get(customers::get))
         .route("/v1/customers/{customer}/close", post(customers::close))
@@ -176,9 +183,9 @@ pub(crate) fn router(
         .route("/v1/customers/{customer}/payee-name/erase", post(payee_names::erase))
         .route("/v1/top-ups", post(payments::top_up))
         .route("/v1/withdrawals", post(payments::withdraw))
-        .route("/v1/payments", post(payments::pay).get(payments::find))
-        .route("/v1/payments/{id}", get(payments::get))
-        .route("/v1/refunds", post(payments::refund))
+        .route("/v1/payments", post(payments::pay).get(movements::find))
+        .route("/v1/payments/{id}", get(movements::get))
+        .route("/v1/refunds", post(refunds::create))
         .route("/v1/holds", post(holds::place).get(holds::find))
         .route("/v1/holds/{id}", get(holds::get))
         .route("/v1/holds/{id}/capture", post(holds::capture))
@@ -187,7 +194,7 @@ pub(crate) fn router(
         .route("/v1/holds/{id}/decrease", post(holds::decrease))
         .route("/v1/holds/{id}/extend", post(holds::extend))
         .route("/v1/splits", post(splits::create))
-        .route("/v1/splits/{id}/refund", post(splits::refund))
+        .route("/v1/splits/{id}/refund", post(refunds::refund_split))
         .route("/v1/batches", post(batches::create))
         .route("/v1/freezes", post(actions::freeze))
         .route("/v1/freezes/{id}/lift", post(actions::lift))
@@ -243,9 +250,9 @@ pub(crate) fn router(
         customers::create, customers::list, customers::get, customers::update, customers::close,
         customers::set_bank, customers::balances, repayments::create, statements::statement,
         payee_names::set, payee_names::erase, payee_names::get,
-        payments::top_up, payments::withdraw, payments::pay, payments::refund, payments::get,
-        payments::find, splits::create, exchanges::create, statements::outcome,
-        splits::refund, batches::create,
+        payments::top_up, payments::withdraw, payments::pay, refunds::create, movements::get,
+        movements::find, splits::create, exchanges::create, statements::outcome,
+        refunds::refund_split, batches::create,
         actions::freeze, actions::lift, actions::chargeback, actions::get,
         events::list, webhooks::list, webhooks::deliveries, webhooks::parked, webhooks::replay,
         holds::place, holds::capture, holds::release, holds::get, holds::find,
@@ -254,9 +261,9 @@ pub(crate) fn router(
         payment_requests::create, payment_requests::pay, payment_requests::cancel,
         payment_requests::get,
         dry_runs::payment, dry_runs::split, dry_runs::hold, dry_runs::refund, dry_runs::exchange,
-        monitoring::live, monitoring::ready, monitoring::metrics,
+        monitoring::live, monitoring::ready, monitoring::metrics, monitoring::status,
     ),
-    components(schemas(kanjo_api::TokenRef, kinds::MovementKind))
+    components(schemas(kanjo_api::TokenRef, kanjo_api::payments::MovementKind))
 )]
 struct Annotations;
 

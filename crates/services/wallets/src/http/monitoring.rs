@@ -1,14 +1,18 @@
-//! Health probes and Prometheus metrics.
+//! Health probes, the status and Prometheus metrics.
 
-use super::Api;
 use super::command::REPLAYED_HEADER;
-use crate::manager::Manager;
+use super::{Api, finish};
+use crate::manager::{Manager, Mode};
+use crate::service::Service;
 use crate::webhooks::Monitors;
+use axum::Json;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
+use kanjo_api::health::{ManagerStatus, Problem};
 use kanjo_auth::audit::writer::AuditLog;
-use kanjo_client::ClientError;
+use kanjo_client::{ClientError, now_ms};
+use kanjo_events::Progress;
 use kanjo_http::monitor::{metrics_response, readiness_response};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -20,6 +24,12 @@ use tokio::sync::Mutex;
 
 /// How long the result of a readiness check is reused. Anyone can ask for one.
 const READINESS_TTL: Duration = Duration::from_secs(1);
+
+/// The number of blocks by which a webhook may be behind without being reported.
+const WEBHOOK_LAG_BLOCKS: u64 = 10_000;
+/// The number of days before a certificate expires from which that is reported.
+const CERTIFICATE_WARNING_DAYS: u64 = 30;
+const DAY_MS: u64 = 86_400_000;
 
 /// The result of a readiness check. The error is a stable code.
 type Readiness = Result<(), &'static str>;
@@ -45,28 +55,28 @@ pub(super) async fn count(State(api): State<Arc<Api>>, request: Request, next: N
     response
 }
 
-impl Manager {
-    /// Returns the reason why payments would fail, if there is one.
-    fn readiness(&self) -> Readiness {
-        if self.custodian.audit_log().and_then(AuditLog::write_error).is_some() {
-            return Err("audit_unavailable");
-        }
-        let unavailable = |error| {
-            tracing::warn!(%error, "not ready");
-            "ledger_unavailable"
-        };
-        match self.client.status() {
-            Err(ClientError::WrongChain { .. }) => Err("wrong_chain"),
-            status => status.map(drop).map_err(unavailable),
-        }?;
-        match self.client.wallet_page(self.treasury, Default::default()) {
-            Err(error) if error.is_not_found() => Err("not_registered"),
-            found => found.map(drop).map_err(unavailable),
-        }?;
-        let snapshot = self.snapshot().map_err(|_| "signing_unavailable")?;
-        let key = self.key_on_ledger(&snapshot, self.user).map_err(|_| "ledger_unavailable")?;
-        key.and_then(|key| snapshot.key(key)).map(drop).ok_or("wrong_key")
+/// Returns the reason why payments would fail, if there is one.
+fn readiness(service: &Arc<Service>) -> Readiness {
+    if service.custodian.audit_log().and_then(AuditLog::write_error).is_some() {
+        return Err("audit_unavailable");
     }
+    let unavailable = |error| {
+        tracing::warn!(%error, "not ready");
+        "ledger_unavailable"
+    };
+    // A restore is no reason, and this lets an idle manager learn of it.
+    let node = service.client.on_timeline(None);
+    match node.status() {
+        Err(ClientError::WrongChain { .. }) => Err("wrong_chain"),
+        status => status.map(drop).map_err(unavailable),
+    }?;
+    match node.wallet_page(service.treasury, Default::default()) {
+        Err(error) if error.is_not_found() => Err("not_registered"),
+        found => found.map(drop).map_err(unavailable),
+    }?;
+    let manager = Manager::new(service, Mode::Blocking).map_err(|_| "signing_unavailable")?;
+    let key = manager.key_on_ledger(manager.user).map_err(|_| "ledger_unavailable")?;
+    key.and_then(|key| manager.snapshot.key(key)).map(drop).ok_or("wrong_key")
 }
 
 /// Reports that the process runs.
@@ -83,16 +93,64 @@ pub(super) async fn live() -> &'static str {
             `signing_unavailable` or `audit_unavailable`.",
             body = String, content_type = "text/plain")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
+    readiness_response(latest_readiness(api).await.err())
+}
+
+async fn latest_readiness(api: Arc<Api>) -> Readiness {
     // The check owns the lock, so probes that hang up cannot start one check after another.
     let mut latest = api.monitor.readiness.clone().lock_owned().await;
-    let check = move |manager: &Manager| match *latest {
+    let check = move || match *latest {
         Some((at, readiness)) if at.elapsed() < READINESS_TTL => readiness,
         _ => {
-            let readiness = manager.readiness();
+            let readiness = readiness(&api.service);
             latest.insert((Instant::now(), readiness)).1
         }
     };
-    readiness_response(api.blocking(check).await.err())
+    finish(tokio::task::spawn_blocking(check)).await
+}
+
+fn webhook_problems(name: &str, it: Progress) -> impl Iterator<Item = Problem> {
+    let behind = it.node_height.saturating_sub(it.cursor_height);
+    let delivery = match it.problem {
+        Some(failure) => Some(Problem::new(
+            "webhook_failing",
+            format!("The webhook {name} fails, and is {behind} blocks behind: {failure}"),
+        )),
+        None => (behind > WEBHOOK_LAG_BLOCKS).then(|| {
+            let message = format!("The webhook {name} is {behind} blocks behind the ledger.");
+            Problem::new("webhook_lagging", message)
+        }),
+    };
+    let parked = (it.parked > 0).then(|| {
+        let message = format!(
+            "The webhook {name} has parked events that its receiver kept refusing: {}. List them \
+             with GET /v1/webhooks/{name}/parked, and send them again with POST \
+             /v1/webhooks/{name}/replay.",
+            it.parked
+        );
+        Problem::new("webhook_parked", message)
+    });
+    delivery.into_iter().chain(parked)
+}
+
+fn certificate_problem(expires_ms: u64) -> Option<Problem> {
+    let days = expires_ms.saturating_sub(now_ms()) / DAY_MS;
+    let message = format!("The certificate has {days} days left. Renew it with 'kanjo tls init'.");
+    (days < CERTIFICATE_WARNING_DAYS).then(|| Problem::new("certificate_expiring", message))
+}
+
+/// Lists what needs attention: `not_ready`, `webhook_failing`, `webhook_lagging`, `webhook_parked`
+/// and `certificate_expiring`.
+#[utoipa::path(get, path = "/v1/status", tag = "monitoring", operation_id = "get_status",
+    responses((status = 200, description = "The status.", body = ManagerStatus)))]
+pub(super) async fn status(State(api): State<Arc<Api>>) -> Json<ManagerStatus> {
+    let not_ready = |code| Problem::new("not_ready", format!("Payments would fail: {code}."));
+    let mut problems = Vec::from_iter(latest_readiness(api.clone()).await.err().map(not_ready));
+    for (name, (_, monitor)) in api.webhooks.lock().iter() {
+        problems.extend(webhook_problems(name, monitor.progress()));
+    }
+    problems.extend(api.gate.certificate_expires_ms().and_then(certificate_problem));
+    Json(ManagerStatus { problems })
 }
 
 /// Returns the metrics in the OpenMetrics text format.
@@ -118,7 +176,7 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let help = "Time at which the TLS certificate expires; 0 without TLS";
     registry.register("tls_expiry_timestamp_seconds", help, expiry);
     let keys = Gauge::<i64>::default();
-    let count = api.blocking(|manager| manager.snapshot().map_or(0, |it| it.keys.len())).await;
+    let count = api.blocking(|manager| Ok(manager.snapshot.keys.len())).await.unwrap_or(0);
     keys.set(i64::try_from(count).unwrap_or(i64::MAX));
     registry.register("signing_keys", "Keys that are open; more than 1 during a rotation", keys);
     register_webhooks(&mut registry, &api.webhooks);

@@ -23,7 +23,7 @@ use axum::response::Response;
 use kanjo_api::payee_name::{
     PAYEE_NAME, PayeeName, PayeeNameOpening, PayeeNameStatus, is_valid_payee_name,
 };
-use kanjo_api::{SubmitOutcome, schema};
+use kanjo_api::schema;
 use kanjo_client::{AttributeOpening, ClientError};
 use kanjo_custody::Kind;
 use kanjo_http::extract::Path;
@@ -42,7 +42,7 @@ const CHECKS_PER_COMMITMENT: u32 = 5;
 const CHECKS_MAX: u32 = 3 * CHECKS_PER_COMMITMENT + 1;
 
 /// 1 to 140 characters, without control or invisible ones, and without a space at either end.
-#[derive(Debug, ToSchema)]
+#[derive(Debug, Clone, ToSchema)]
 #[schema(examples("Cafe Sakura"))]
 pub(super) struct Name(String);
 
@@ -72,7 +72,7 @@ impl Name {
 impl RequestBody for NewPayeeName {}
 
 /// The name that payers see before they pay a customer.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewPayeeName {
     /// The name, which replaces any other.
@@ -109,8 +109,8 @@ fn attribute_plan(operation: Operation) -> Plan {
 impl Manager {
     /// Checks that the nodes accept names from the manager, before it commits to one.
     pub(super) fn check_may_attest(&self, field: &str) -> Result<()> {
-        let is_operator = self.client.user(self.user).map_err(problem::of_query)?.quotas.is_none();
-        let quota = problem::optional(self.client.record(Table::Quotas, RowKey::user(self.user)))?;
+        let is_operator = self.node()?.user(self.user).map_err(problem::of_query)?.quotas.is_none();
+        let quota = problem::optional(self.node()?.record(Table::Quotas, RowKey::user(self.user)))?;
         let may_register = matches!(quota.map(|it| it.record), Some(Record::Quota(quota))
             if quota.own_limit(Resource::Users).is_some());
         if is_operator || may_register {
@@ -122,7 +122,7 @@ impl Manager {
 
     /// Returns the version and the transaction of a user's attribute, unless absent or erased.
     fn commitment(&self, user: UserId) -> Result<Option<(u64, TransactionId)>> {
-        let row = self.client.record(Table::Attributes, RowKey::attribute(user, PAYEE_NAME));
+        let row = self.node()?.record(Table::Attributes, RowKey::attribute(user, PAYEE_NAME));
         let is_live = |it: &Record| matches!(it, Record::Attribute(it) if it.erased_ms.is_none());
         let row = problem::optional(row)?.filter(|row| is_live(&row.record));
         Ok(row.map(|row| (row.record.version(), row.transaction_id)))
@@ -134,7 +134,7 @@ impl Manager {
         if writer == receipt.id {
             return Ok(Some(version));
         }
-        let body = self.client.transaction(writer).map_err(problem::of_query)?.transaction.body;
+        let body = self.node()?.transaction(writer).map_err(problem::of_query)?.transaction.body;
         let is_own = body.author == self.user
             && body.idempotency_key.is_some()
             && body.idempotency_key == key_to_replace(receipt, version.saturating_sub(1));
@@ -153,10 +153,9 @@ impl Manager {
     ) -> Result<Option<AttributeOpening>> {
         let opening = name.opening()?;
         let Plan { operations, assessment } = attribute_plan(opening.operation(user));
-        let mut body = self.body(operations, key_to_replace(receipt, version), 0)?;
-        let outcome = self.submit(client, &mut body, &assessment)?;
-        let is_done = matches!(outcome, SubmitOutcome::Recorded { result, .. } if result.is_ok());
-        Ok(is_done.then_some(opening))
+        let body = self.body(operations, key_to_replace(receipt, version), 0)?;
+        let outcome = self.submit(self.order(client, body, assessment)?)?.outcome?;
+        Ok(outcome.success().map(|_| opening))
     }
 
     /// Publishes the name to which the transaction of `receipt` has committed. `opening` is that of
@@ -170,22 +169,22 @@ impl Manager {
     ) -> Result<()> {
         let (name, wallet) = (Name(opening.value.clone()), WalletId::derive(self.chain, user, 0));
         let mut unpublished = (!receipt.is_replayed).then_some(opening);
-        self.client.require_height(receipt.height);
+        self.node()?.require_height(receipt.at.height);
         for check in 1..=CHECKS_MAX {
             if let Some(salt) = unpublished.take().map(|opening| opening.salt) {
                 let opening = PayeeNameOpening { user, name: name.0.clone(), salt };
-                match self.client.publish_payee_name(&opening) {
+                match self.node()?.publish_payee_name(&opening) {
                     // Another request has changed the attribute meanwhile.
                     Err(ClientError::Refused { status: 422, .. }) => {}
                     result => return result.map(drop).map_err(problem::ledger_unavailable),
                 }
             }
             // In this order, the name of a later request is not taken for that of the first.
-            let published = self.client.payee_name(wallet).map_err(problem::of_query)?;
+            let published = self.node()?.payee_name(wallet).map_err(problem::of_query)?;
             let Some(version) = self.own_commitment(receipt, user)? else { return Ok(()) };
             match published.name {
                 Some(published) if published == name.0 => return Ok(()),
-                Some(_) => return Err(problem::idempotency_conflict()),
+                Some(_) => return Err(problem::idempotency_conflict(receipt.id)),
                 None if published.status == PayeeNameStatus::Unregistered => break,
                 None if check.is_multiple_of(CHECKS_PER_COMMITMENT) => {
                     unpublished = self.commit_again(client, receipt, user, version, &name)?;
@@ -221,7 +220,7 @@ pub(super) async fn set(
     };
     let render = move |manager: &Manager, receipt: &Receipt| {
         let change = PayeeNameChange::of(receipt)?;
-        manager.publish_name(&client, receipt, change.id, opening).map(|()| change)
+        manager.publish_name(&client, receipt, change.id, opening.clone()).map(|()| change)
     };
     command.run(plan, render).await
 }
@@ -252,7 +251,7 @@ pub(super) async fn get(
 ) -> Result<Json<PayeeName>> {
     api.blocking(move |manager| {
         let wallet = manager.party(&path.customer, "customer")?.wallet;
-        manager.client.payee_name(wallet).map(Json).map_err(problem::of_query)
+        manager.node()?.payee_name(wallet).map(Json).map_err(problem::of_query)
     })
     .await
 }

@@ -2,7 +2,7 @@
 
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, NoFields, expires_ms, labelled_request};
-use super::payments::{Payment, PaymentDetails};
+use super::movements::{Payment, PaymentDetails};
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -12,6 +12,7 @@ use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
+use kanjo_api::payments::PaymentRequestView;
 use kanjo_api::{TokenRef, schema};
 use kanjo_custody::Kind;
 use kanjo_http::ApiError;
@@ -105,19 +106,20 @@ fn as_request(row: Record) -> Option<Box<PaymentRequestRecord>> {
 impl Manager {
     /// Returns the proven record of a request, and its payee.
     fn proven_request(&self, id: PaymentRequestId) -> Result<(Box<PaymentRequestRecord>, Party)> {
-        let row = self.prover.record(Table::PaymentRequests, RowKey::item(id.0));
+        let row = self.prover()?.record(Table::PaymentRequests, RowKey::item(id.0));
         let record = row.map_err(problem::of_proof)?.and_then(as_request).ok_or_else(unknown)?;
         let payee = self.party_of(record.to)?;
         Ok((record, payee))
     }
 
-    /// Describes a request as it is now.
-    pub(super) fn current_request(&self, id: PaymentRequestId) -> Result<Option<PaymentRequest>> {
-        let Some(view) = problem::optional(self.client.payment_request(id))? else {
-            return Ok(None);
-        };
-        Ok(Some(PaymentRequest {
-            id,
+    /// Describes a node's view of a request, with this payment.
+    pub(super) fn request(
+        &self,
+        view: PaymentRequestView,
+        payment: Option<PaymentDetails>,
+    ) -> Result<PaymentRequest> {
+        Ok(PaymentRequest {
+            id: view.id,
             status: view.status,
             token: view.symbol,
             amount: Decimal::new(view.amount, view.decimals),
@@ -126,8 +128,17 @@ impl Manager {
             expires_ms: view.expires_ms,
             reference: view.reference,
             label: self.own_label(view.label),
-            payment: view.payment.map_or(Ok(None), |payment| self.details(payment.into(), None))?,
-        }))
+            payment,
+        })
+    }
+
+    /// Describes a request as it is now.
+    fn current_request(&self, id: PaymentRequestId) -> Result<Option<PaymentRequest>> {
+        let Some(view) = problem::optional(self.node()?.payment_request(id))? else {
+            return Ok(None);
+        };
+        let payment = view.payment.as_ref().map_or(Ok(None), |it| self.current_payment(it.id))?;
+        self.request(view, payment).map(Some)
     }
 
     /// Describes the request that a transaction made or cancelled, as that transaction left it.

@@ -11,7 +11,6 @@ use axum::response::Response;
 use kanjo_api::{TokenRef, schema};
 use kanjo_client::Subject;
 use kanjo_http::extract::Path;
-use kanjo_types::journal::Side;
 use kanjo_types::record::auxiliary::ClaimRecord;
 use kanjo_types::{Amount, Operation, Record, ResultCode, Table, TokenId, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -23,7 +22,7 @@ const CLAIMS_MAX: usize = 16;
 const PAGE_SIZE: usize = 256;
 
 /// A repayment to make.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewRepayment {
     /// The token.
@@ -56,7 +55,7 @@ impl Manager {
         let (mut claims, mut cursor) = (Vec::new(), None);
         while owed > Amount::ZERO {
             let subject = Subject::Wallet(wallet);
-            let page = self.client.records(Table::Claims, subject, PAGE_SIZE, cursor.as_deref());
+            let page = self.node()?.records(Table::Claims, subject, PAGE_SIZE, cursor.as_deref());
             let page = page.map_err(problem::of_query)?;
             for view in page.records {
                 if let Record::Claim(claim) = view.record
@@ -77,12 +76,12 @@ impl Manager {
     }
 
     fn repayment_of(&self, receipt: &Receipt) -> Result<Repayment> {
-        let mut debits = self.client.transaction(receipt.id).map_err(problem::of_query)?.entries;
-        debits.retain(|it| it.direction == Side::Debit);
-        let total = debits.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
-        let (first, total) = debits.first().zip(total).ok_or_else(|| unexpected(receipt))?;
-        let amount = Decimal::new(total, first.decimals);
-        Ok(Repayment { token: first.symbol.clone(), amount, transaction_id: receipt.id })
+        let paid = self.movements_of(receipt)?;
+        let total = paid.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
+        let (first, total) = paid.first().zip(total).ok_or_else(|| unexpected(receipt))?;
+        let token = self.token_of(first.payer_token.unwrap_or(first.token))?;
+        let amount = Decimal::new(total, token.decimals);
+        Ok(Repayment { token: token.symbol, amount, transaction_id: receipt.id })
     }
 }
 
@@ -98,7 +97,8 @@ pub(super) async fn create(
     let plan = move |manager: &Manager, _, request: NewRepayment| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
         let token = manager.token(&request.token)?.id;
-        let state = manager.balance(wallet, token)?.map(|it| (it.balance, it.claims));
+        let state =
+            manager.balance(wallet, token)?.map(|it| (Amount(it.balance.gain()), it.claims));
         let (mut balance, owed) = state.unwrap_or_default();
         let mut operations = Vec::new();
         for claim in manager.open_claims(wallet, token, owed)?.iter().take(CLAIMS_MAX) {

@@ -16,12 +16,13 @@ use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use kanjo_api::{RecordView, TokenRef, schema, time_zone};
-use kanjo_client::{ClientError, Page, Subject};
+use kanjo_api::payments::{PAYMENTS_PAGE_MAX, ScheduleView};
+use kanjo_api::{TokenRef, schema, time_zone};
+use kanjo_client::Subject;
 use kanjo_custody::{Kind, Outlay};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
-use kanjo_types::label::LabelTarget;
+use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::{CalendarUnit, OnInsufficientFunds, Recurrence};
 use kanjo_types::record::auxiliary::{ScheduleAttempt, ScheduleRecord, ScheduleStatus};
 use kanjo_types::record::{Record, RowKey, Table};
@@ -244,33 +245,12 @@ impl Manager {
         Ok((!from.is_external() || !to.is_external()).then_some((from, to)))
     }
 
-    /// Returns the transaction that created a schedule and the manager's label for it,
-    /// unless that block is pruned.
-    fn schedule_origin(&self, id: ScheduleId) -> Result<Option<(TransactionId, Label)>> {
-        let first = Page { before: Some(2), limit: Some(1) };
-        let history = self.client.record_history(Table::Schedules, RowKey::item(id.0), first);
-        let creation = history.and_then(|mut history| {
-            history.versions.pop().map(|it| self.client.transaction(it.transaction_id)).transpose()
-        });
-        let view = match creation {
-            Ok(None) | Err(ClientError::Refused { status: 410, .. }) => return Ok(None),
-            Ok(Some(view)) => view,
-            Err(error) => return Err(problem::of_query(error)),
-        };
-        let mut body = view.transaction.body;
-        let is_own = body.author == self.user;
-        body.operations.retain(|it| {
-            matches!(it.as_label(), Some((LabelTarget::Operation(index), _))
-                if is_own && ScheduleId::derive(view.id, index, 0) == id)
-        });
-        Ok(Some((view.id, Label::of(&body))))
-    }
-
-    /// Describes a version of a schedule, if it concerns one of the manager's wallets.
-    fn schedule(&self, record: ScheduleRecord) -> Result<Option<Schedule>> {
+    /// Describes a node's view of a schedule, if it concerns one of the manager's wallets.
+    pub(super) fn schedule(&self, view: ScheduleView) -> Result<Option<Schedule>> {
+        let ScheduleView { record, transaction_id, label } = view;
+        let Some(record) = as_schedule(record) else { return Ok(None) };
         let Some((from, to)) = self.schedule_sides(&record)? else { return Ok(None) };
         let token = self.token_of(record.token)?;
-        let (transaction_id, label) = self.schedule_origin(record.id)?.unzip();
         let (every, rule) = record.every.map(Interval::of).unzip();
         let attempt =
             |ScheduleAttempt { due_ms, at_ms, result }| Attempt { due_ms, time_ms: at_ms, result };
@@ -290,30 +270,40 @@ impl Manager {
             paid: record.paid,
             last_attempt: record.last_attempt.map(attempt),
             reference: record.reference,
-            label: label.unwrap_or_default(),
+            label: self.own_label(label),
             transaction_id,
         }))
     }
 
     /// Describes the schedule that a transaction created or cancelled, as it left it.
     fn schedule_of(&self, receipt: &Receipt) -> Result<Schedule> {
-        self.schedule(*self.row_written(receipt, as_schedule)?)?.ok_or_else(unknown)
+        let record = self.row_written(receipt, as_schedule)?;
+        let view = self.node()?.schedules(&[record.id]).map_err(problem::of_query)?.pop();
+        let view = ScheduleView { record: Record::Schedule(record), ..view.ok_or_else(unknown)? };
+        self.schedule(view)?.ok_or_else(unknown)
     }
 
-    /// Describes a schedule as a transaction left it.
-    pub(super) fn schedule_in(
-        &self,
-        transaction: TransactionId,
-        id: ScheduleId,
-    ) -> Result<Option<Schedule>> {
-        let rows = self.client.transaction(transaction).map_err(problem::of_query)?.rows;
-        let record = rows.into_iter().filter_map(as_schedule).find(|it| it.id == id);
-        record.map_or(Ok(None), |record| self.schedule(*record))
+    /// Describes those of some schedules that exist and are the manager's, as they are now.
+    fn current_schedules(&self, ids: &[ScheduleId]) -> Result<Vec<Schedule>> {
+        let mut schedules = Vec::new();
+        for ids in ids.chunks(PAYMENTS_PAGE_MAX) {
+            for view in self.node()?.schedules(ids).map_err(problem::of_query)? {
+                schedules.extend(self.schedule(view)?);
+            }
+        }
+        Ok(schedules)
     }
 
-    /// Returns the newest version of a schedule.
-    fn schedule_row(&self, id: ScheduleId) -> Result<Option<RecordView>> {
-        problem::optional(self.client.record(Table::Schedules, RowKey::item(id.0)))
+    /// Returns the id that a schedule with this external id has.
+    fn schedule_id(&self, external_id: &str) -> Result<Option<ScheduleId>> {
+        let key = RowKey::external_id(LabelKind::Payment, external_id, self.user);
+        let record = self.node()?.external_id(key).map_err(problem::of_query)?;
+        Ok(record.and_then(|record| match record.subject {
+            LabelSubject::Payment { transaction, operation } => {
+                Some(ScheduleId::derive(transaction, operation, 0))
+            }
+            LabelSubject::User(_) | LabelSubject::Wallet(_) => None,
+        }))
     }
 
     fn schedules(&self, query: ScheduleQuery) -> Result<ScheduleList> {
@@ -323,30 +313,27 @@ impl Manager {
         if cursor.is_some_and(|it| !it.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')) {
             return Err(ApiError::bad_request("Pass the next_cursor of a page.", "cursor"));
         }
-        let (rows, next_cursor) = match (query.external_id, wallet) {
-            (Some(external_id), _) => {
-                let id = self.labelled_operation(&external_id)?;
-                let id = id.map(|(transaction, index)| ScheduleId::derive(transaction, index, 0));
-                (Vec::from_iter(id.map_or(Ok(None), |id| self.schedule_row(id))?), None)
-            }
+        let (ids, next_cursor) = match (query.external_id, wallet) {
+            (Some(external_id), _) => (Vec::from_iter(self.schedule_id(&external_id)?), None),
             (None, Some(wallet)) => {
                 let limit = query.limit.map_or(PAGE_DEFAULT, NonZeroUsize::get);
                 let page =
-                    self.client.records(Table::Schedules, Subject::Wallet(wallet), limit, cursor);
-                page.map(|page| (page.records, page.next_cursor)).map_err(problem::of_query)?
+                    self.node()?.records(Table::Schedules, Subject::Wallet(wallet), limit, cursor);
+                let page = page.map_err(problem::of_query)?;
+                let rows = page.records.into_iter().filter_map(|row| as_schedule(row.record));
+                let rows: Vec<_> = rows.collect();
+                self.prefetch(rows.iter().flat_map(|it| [it.from, it.to]))?;
+                (rows.iter().map(|it| it.id).collect(), page.next_cursor)
             }
             (None, None) => {
                 return Err(ApiError::bad_request("Specify customer or external_id.", "customer"));
             }
         };
-        let mut schedules = Vec::new();
-        for record in rows.into_iter().filter_map(|row| as_schedule(row.record)) {
-            if wallet.is_none_or(|it| [record.from, record.to].contains(&it))
-                && query.status.is_none_or(|it| it == record.status)
-            {
-                schedules.extend(self.schedule(*record)?);
-            }
-        }
+        let mut schedules = self.current_schedules(&ids)?;
+        schedules.retain(|it| {
+            wallet.is_none_or(|wallet| [it.from.wallet, it.to.wallet].contains(&wallet))
+                && query.status.is_none_or(|status| status == it.status)
+        });
         Ok(ScheduleList { schedules, next_cursor })
     }
 }
@@ -392,7 +379,7 @@ pub(super) async fn cancel(
     command: Command<NoFields>,
 ) -> Result<Response> {
     let plan = move |manager: &Manager, _, _| {
-        let row = manager.prover.record(Table::Schedules, RowKey::item(path.id.0));
+        let row = manager.prover()?.record(Table::Schedules, RowKey::item(path.id.0));
         let record = row.map_err(problem::of_proof)?.and_then(as_schedule).ok_or_else(unknown)?;
         let (from, to) = manager.schedule_sides(&record)?.ok_or_else(unknown)?;
         let signer = if from.is_external() { to.customer } else { from.customer };
@@ -409,11 +396,8 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<SchedulePath>,
 ) -> Result<Json<Schedule>> {
-    api.blocking(move |manager| {
-        let record = manager.schedule_row(path.id)?.and_then(|row| as_schedule(row.record));
-        manager.schedule(*record.ok_or_else(unknown)?)?.map(Json).ok_or_else(unknown)
-    })
-    .await
+    let mut found = api.blocking(move |manager| manager.current_schedules(&[path.id])).await?;
+    found.pop().map(Json).ok_or_else(unknown)
 }
 
 /// Lists schedules, newest first. It needs `customer` or `external_id`. A page may be short or

@@ -1,9 +1,8 @@
 //! Splits: one payment that is divided among several payees, all or nothing.
 
-use super::batches::Batch;
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
-use super::payments::{Payment, refund_of};
+use super::movements::Payment;
 use super::unexpected;
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -14,11 +13,9 @@ use axum::response::Response;
 use kanjo_api::{TokenRef, schema};
 use kanjo_client::ProvenToken;
 use kanjo_custody::{Kind, Outlay};
-use kanjo_http::extract::Path;
-use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Condition;
 use kanjo_types::split::{PARTS_MAX, Portion, SplitPart};
-use kanjo_types::{Amount, Operation, PaymentId, Refusal, ResultCode, TransactionId, transaction};
+use kanjo_types::{Amount, Operation, PaymentId, Refusal, TransactionId, transaction};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -49,18 +46,8 @@ labelled_request! {
     }
 }
 
-labelled_request! {
-    /// The refund of all that is left of a split. The first refund gets the external id.
-    struct SplitRefund {
-        /// A reference of at most 64 bytes, which all sides see.
-        #[serde(default)]
-        #[schema(max_length = 64)]
-        reference: String,
-    }
-}
-
 /// A payee of a split, with one of `amount`, `share` and `remainder`.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Part {
     /// The payee: a customer, `treasury`, or the id of any other wallet (scope `fund`).
@@ -139,17 +126,16 @@ impl Manager {
 
     /// Describes the split that one of the manager's transactions made.
     fn split_of(&self, receipt: &Receipt) -> Result<Split> {
-        let (payments, debits): (Vec<_>, Vec<_>) =
-            self.payments_in(receipt.id, |_| true)?.into_iter().unzip();
-        let first = debits.first().ok_or_else(|| unexpected(receipt))?;
-        let total = debits.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
+        let parts = self.movements_of(receipt)?;
+        let first = parts.first().ok_or_else(|| unexpected(receipt))?;
+        let total = parts.iter().map(|it| it.amount).try_fold(Amount::ZERO, Amount::checked_add);
         // The first part can have arrived in the token of another bank.
-        let token = payments.first().and_then(|it| it.payer_token.clone());
-        let token = token.unwrap_or_else(|| first.symbol.clone());
+        let token = self.token_of(first.payer_token.unwrap_or(first.token))?;
+        let payments = self.payments_of(receipt)?;
         Ok(Split {
-            id: PaymentId { transaction: receipt.id, posting: first.posting },
-            token,
-            amount: Decimal::new(total.ok_or_else(|| unexpected(receipt))?, first.decimals),
+            id: payments.first().ok_or_else(|| unexpected(receipt))?.id,
+            amount: Decimal::new(total.ok_or_else(|| unexpected(receipt))?, token.decimals),
+            token: token.symbol,
             payments,
             label: Label::of(&receipt.body),
             transaction_id: receipt.id,
@@ -184,7 +170,7 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
         return Ok(label.around(split, payer.customer).into());
     }
     // Money that arrives before the transaction is executed would otherwise evade the limits.
-    let amount = manager.balance(from, token)?.map_or(Amount::ZERO, |it| it.balance);
+    let amount = manager.balance(from, token)?.map_or(Amount::ZERO, |it| Amount(it.balance.gain()));
     let is_bounded = rights.has_payment_limit || rights.has_daily_limit;
     let condition = is_bounded.then_some(Condition::BalanceAtMost { wallet: from, token, amount });
     let outlay = Outlay { token, amount, is_bounded, payment: is_bounded.then_some(amount) };
@@ -197,41 +183,4 @@ pub(super) fn plan_split(manager: &Manager, rights: Rights, request: NewSplit) -
     request_body = NewSplit, responses((status = 200, description = "The split.", body = Split)))]
 pub(super) async fn create(command: Command<NewSplit>) -> Result<Response> {
     command.run(plan_split, Manager::split_of).await
-}
-
-/// Refunds all that is left of every part of a split, all or nothing. Customers or the treasury
-/// (scope `fund`) must have received them.
-#[utoipa::path(post, path = "/v1/splits/{id}/refund", tag = "payments", operation_id = "refund_split",
-    params(("id" = schema::PaymentId, Path, description = "The id of the split, or of any of its payments.")),
-    request_body = Option<SplitRefund>,
-    responses((status = 200, description = "The refunds.", body = Batch)))]
-pub(super) async fn refund(
-    Path(id): Path<PaymentId>,
-    command: Command<SplitRefund>,
-) -> Result<Response> {
-    let plan = move |manager: &Manager, rights, request: SplitRefund| {
-        let unknown = || problem::unknown_value("split", "id", &id.to_string());
-        let part =
-            manager.paid(id)?.filter(|it| it.kind == PostingKind::Split).ok_or_else(unknown)?;
-        if manager.party_of(part.from)?.is_external() {
-            return Err(unknown());
-        }
-        let (mut label, mut plans) = (request.label(), Vec::new());
-        for (payment, _) in
-            manager.payments_in(id.transaction, |it| it.operation == part.operation)?
-        {
-            let paid = manager.paid(payment.id)?.ok_or_else(unknown)?;
-            if paid.refundable > Amount::ZERO {
-                let label = Label { external_id: label.external_id.take(), ..label.clone() };
-                let refund =
-                    refund_of(manager, rights, paid, None, request.reference.clone(), label);
-                plans.push(refund.map_err(|it| it.field("id"))?.into());
-            }
-        }
-        if plans.is_empty() {
-            return Err(problem::certain_failure(ResultCode::RefundExceedsPayment, "id"));
-        }
-        Plan::join(plans, "id")
-    };
-    command.run(plan, Manager::batch_of).await
 }

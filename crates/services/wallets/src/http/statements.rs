@@ -3,7 +3,6 @@
 use super::Api;
 use super::customers::CustomerPath;
 use super::fields::{Decimal, Label, SignedDecimal};
-use super::kinds::MovementKind;
 use crate::manager::Manager;
 use crate::problem::{self, Result};
 use axum::Json;
@@ -13,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use kanjo_api::journal::{
     self, AccountKind, DateBasis, JournalEntry, Period, PeriodError, StatementQuery,
 };
+use kanjo_api::payments::{KindFacts, MovementKind};
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
@@ -157,11 +157,12 @@ pub(super) struct Outcome {
 }
 
 fn kind_of(manager: &Manager, entry: &JournalEntry) -> Result<MovementKind> {
-    let sides = match entry.direction {
+    let [payer, payee] = match entry.direction {
         Side::Debit => [entry.wallet, entry.counterparty_wallet()],
         Side::Credit => [entry.counterparty_wallet(), entry.wallet],
     };
-    manager.kind_of(entry.kind, sides, &entry.reference, entry.item.is_some())
+    let (rule, reference) = (entry.kind, &*entry.reference);
+    manager.kind_of(KindFacts { rule, payer, payee, reference, has_item: entry.item.is_some() })
 }
 
 fn in_decimals(manager: &Manager, statement: journal::Statement) -> Result<Statement> {
@@ -227,8 +228,12 @@ pub(super) async fn statement(
     api.blocking(move |manager| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
         manager.token(&query.token)?;
-        let page = manager.client.statement(wallet, &query, cursor.as_deref());
+        let page = manager.node()?.statement(wallet, &query, cursor.as_deref());
         let mut page = page.map_err(problem::of_query)?;
+        if wallet == manager.treasury {
+            // They decide which of its payments are top-ups and withdrawals.
+            manager.prefetch(page.entries.iter().filter_map(JournalEntry::counterparty_wallet))?;
+        }
         for entry in page.entries.iter_mut().chain(&mut page.hold_entries) {
             // A stranger's payment must not pass for one that the application has labelled.
             entry.label.take_if(|label| label.namespace != manager.user);
@@ -254,7 +259,7 @@ pub(super) async fn outcome(
     Path(id): Path<TransactionId>,
 ) -> Result<Json<Outcome>> {
     api.blocking(move |manager| {
-        let view = problem::optional(manager.client.transaction(id))?;
+        let view = problem::optional(manager.node()?.transaction(id))?;
         let view = view.filter(|view| view.transaction.body.author == manager.user);
         let view = view.ok_or_else(|| problem::unknown("transaction", "id"))?;
         Ok(Json(Outcome { id, result: view.result, height: view.height, time_ms: view.time_ms }))

@@ -1,6 +1,6 @@
 //! The state of the webhooks, their latest attempts, and the replay of what they have parked.
 
-use super::Api;
+use super::{Api, finish};
 use crate::problem::{self, Result};
 use crate::webhooks::Webhook as Files;
 use axum::Json;
@@ -13,6 +13,7 @@ use kanjo_http::extract::{Path, Query};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 use std::sync::Arc;
+use tokio::task::spawn_blocking;
 use utoipa::{IntoParams, ToSchema};
 
 /// Number of parked events in a page.
@@ -159,7 +160,7 @@ pub(super) async fn parked(
     Query(query): Query<ParkedQuery>,
 ) -> Result<Json<DeliveryList>> {
     let store = api.webhook(&path)?.0.parked();
-    api.blocking(move |_| {
+    finish(spawn_blocking(move || {
         let ids = store.ids().map_err(unreadable)?;
         let start = query.cursor.map_or(Bound::Unbounded, Bound::Excluded);
         let page: Vec<_> = ids.range((start, Bound::Unbounded)).take(PAGE_SIZE).copied().collect();
@@ -174,7 +175,7 @@ pub(super) async fn parked(
         }
         let next_cursor = page.last().filter(|it| Some(*it) != ids.last()).copied();
         Ok(Json(DeliveryList { deliveries, next_cursor }))
-    })
+    }))
     .await
 }
 
@@ -194,7 +195,7 @@ pub(super) async fn replay(
         return Err(ApiError::bad_request("Send no body; name an event as ?event=ID.", "body"));
     }
     let store = api.webhook(&path)?.0.parked();
-    match (api.blocking(move |_| store.replay(event)).await.map_err(unreadable)?, event) {
+    match (finish(spawn_blocking(move || store.replay(event))).await.map_err(unreadable)?, event) {
         (0, Some(event)) => {
             Err(problem::unknown_value("parked event", "event", &event.to_string()))
         }
