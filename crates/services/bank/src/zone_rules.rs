@@ -103,7 +103,7 @@ impl Bank {
             .balances
             .iter()
             .find(|it| it.token == self.ledger.token)
-            .map_or(0, |it| it.balance.0))
+            .map_or(0, |it| it.balance.gain()))
     }
 
     fn apply(&self, name: &str, company: &Company, rule: &ZoneRule) -> Result<(), RuleError> {

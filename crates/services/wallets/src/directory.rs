@@ -6,6 +6,7 @@
 //! DIR/signing-key*.json      the key files, unless the keys are in a token
 //! DIR/audit/                 the audit log of signatures, from which daily totals are restored
 //! DIR/audit-rotation/        the audit log of the signatures that rotated the key
+//! DIR/customers.cache        the customers that were looked up or created; only saves time
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
 //! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
 //! DIR/api.key, node.key      its first API key, and its own for the nodes
@@ -70,6 +71,13 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the settings of a new manager, without limits.
+    #[must_use]
+    pub fn new(KeyEntry { public_key, pkcs11, passphrase_file }: KeyEntry) -> Self {
+        let (new_keys, former_keys, abandoned, limits) = Default::default();
+        Self { public_key, pkcs11, passphrase_file, new_keys, former_keys, abandoned, limits }
+    }
+
     /// Returns the keys that the manager holds, oldest first. Outside a rotation there is one.
     #[must_use]
     pub fn keys(&self) -> Vec<KeyEntry> {
@@ -217,6 +225,10 @@ impl Directory {
         self.0.join("audit-rotation")
     }
 
+    pub(crate) fn customer_cache(&self) -> PathBuf {
+        self.0.join("customers.cache")
+    }
+
     pub(crate) fn settings_version(&self) -> FileVersion {
         FileVersion::of(&self.settings_path())
     }
@@ -239,24 +251,14 @@ impl Directory {
         Ok(lock_audit(&self.audit())?.is_none())
     }
 
-    /// Creates the directory, without a key file, credentials or limits.
+    /// Creates the directory, without a key file or credentials.
     ///
     /// # Errors
     /// Returns [`AuthError`] if it cannot be written.
-    pub fn create(&self, genesis: &Genesis, key: KeyEntry) -> Result<(), AuthError> {
-        let KeyEntry { public_key, pkcs11, passphrase_file } = key;
+    pub fn create(&self, genesis: &Genesis, settings: &Settings) -> Result<(), AuthError> {
         AuthDir::create(&self.0)?;
         write(&self.0.join("genesis.json"), genesis)?;
-        let settings = Settings {
-            public_key,
-            pkcs11,
-            passphrase_file,
-            new_keys: Vec::new(),
-            former_keys: Vec::new(),
-            abandoned: BTreeSet::new(),
-            limits: BTreeMap::new(),
-        };
-        write(&self.settings_path(), &settings)
+        write(&self.settings_path(), settings)
     }
 
     /// Reads the settings.

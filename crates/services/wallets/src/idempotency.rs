@@ -2,8 +2,8 @@
 //! ledger's.
 //!
 //! The ledger records one transaction per key of the manager's user. That transaction's salt holds
-//! a fingerprint of the request, so it also tells a repeat from another request. Comparing
-//! operations would not do: those of a repeat can differ, and those of two endpoints can be equal.
+//! a fingerprint of the request, which recognises a repeat even if its operations would now differ.
+//! A repeat that spells an amount, a customer or a token differently is known by its operations.
 //!
 //! A request is first executed as if it were new, which costs no lookup. If that ends in anything
 //! but its own recorded transaction or an unknown outcome, the key is looked up.
@@ -13,19 +13,25 @@
 //!   repeat gets the same one from any process.
 //! - A request that is not recorded does not use up its key.
 
+use crate::batcher::{Order, Submission};
 use crate::manager::Manager;
 use crate::plan::Plan;
 use crate::problem::{self, LEDGER_UNAVAILABLE, Result};
+use kanjo_api::payments::MovementView;
 use kanjo_api::{ErrorBody, SubmitOutcome};
 use kanjo_types::hash::{self, Tag};
-use kanjo_types::transaction::RefusalError;
-use kanjo_types::{Refusal, TransactionBody, TransactionId};
+use kanjo_types::label::LabelTarget;
+use kanjo_types::stored::Location;
+use kanjo_types::transaction::{RefusalError, RequestPayment, Reserve};
+use kanjo_types::{Operation, Refusal, TransactionBody, TransactionId};
 use std::time::Duration;
 
 const TAG_KEY: Tag = Tag(b"kanjo/wm-key/1\0\0");
 const TAG_REQUEST: Tag = Tag(b"kanjo/wm-req/1\0\0");
 /// The bits of a salt that are random, so that concurrent repeats are different transactions.
 const RANDOM_BITS: u64 = 0xffff;
+/// The most by which the lifetimes in two plans of one request differ.
+const LIFETIME_JITTER_MS: u64 = 500;
 /// Lookups of a key that the ledger says is used, and the pause between them. The node that answers
 /// may lag behind the leader.
 const LOOKUPS_MAX: u32 = 10;
@@ -60,12 +66,46 @@ impl Intent {
     }
 }
 
+/// Returns what a transaction does, without its conditions and its times of expiry, and how long
+/// after its validity each of those is.
+fn effect(body: &TransactionBody) -> (Vec<Operation>, Vec<i128>) {
+    let (mut operations, mut lifetimes) = (body.operations.clone(), Vec::new());
+    operations.retain(|it| !matches!(it, Operation::Require { .. } | Operation::Parties { .. }));
+    for operation in &mut operations {
+        if let Operation::Label { target: LabelTarget::Operation(index), .. } = operation {
+            *index = 0;
+        }
+        let expires_ms = if let Operation::Reserve(Reserve { expires_ms, .. })
+        | Operation::RequestPayment(RequestPayment { expires_ms, .. })
+        | Operation::ExtendHold { expires_ms, .. }
+        | Operation::ProposeBundle { expires_ms, .. } = operation
+        {
+            expires_ms
+        } else if let Operation::Action { request, .. } = operation {
+            &mut request.expires_ms
+        } else {
+            continue;
+        };
+        lifetimes.push(i128::from(std::mem::take(expires_ms)) - i128::from(body.valid_until_ms));
+    }
+    (operations, lifetimes)
+}
+
+/// Returns whether two transactions do the same, although they were planned at different times.
+fn have_same_effect(one: &TransactionBody, other: &TransactionBody) -> bool {
+    let [(one, lifetimes), (other, others)] = [one, other].map(effect);
+    let is_close = |(one, other): (i128, i128)| one.abs_diff(other) <= LIFETIME_JITTER_MS.into();
+    one == other && lifetimes.into_iter().zip(others).all(is_close)
+}
+
 /// The recorded transaction of a request.
 #[derive(Debug)]
 pub(crate) struct Receipt {
     pub id: TransactionId,
-    pub height: u64,
+    pub at: Location,
     pub body: TransactionBody,
+    /// Its movements, if they came with its outcome.
+    pub movements: Option<Vec<MovementView>>,
     /// Whether an earlier request made the transaction.
     pub is_replayed: bool,
     /// The problem, if the transaction failed.
@@ -74,11 +114,11 @@ pub(crate) struct Receipt {
 
 impl Receipt {
     fn new(body: TransactionBody, mut outcome: SubmitOutcome, is_replayed: bool) -> Result<Self> {
-        let (id, height) = match &mut outcome {
-            SubmitOutcome::Recorded { id, height, replayed, .. } => {
+        let (id, at) = match &mut outcome {
+            SubmitOutcome::Recorded { id, height, position, replayed, .. } => {
                 // A header says so; the body must be that of the first response.
                 *replayed = false;
-                (*id, *height)
+                (*id, Location { height: *height, position: *position })
             }
             SubmitOutcome::Refused { refusal, field } => {
                 return Err(problem::of_refusal(RefusalError::new(*refusal, field.as_str())));
@@ -86,20 +126,45 @@ impl Receipt {
         };
         let failure = kanjo_api::submit::answer(&body, outcome).err();
         let failure = failure.map(|problem| ErrorBody { field: None, ..problem });
-        Ok(Self { id, height, body, is_replayed, failure })
+        Ok(Self { id, at, body, movements: None, is_replayed, failure })
+    }
+}
+
+impl Submission {
+    /// Returns whether its own transaction has succeeded. [`Manager::conclude`] then needs no node.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        matches!(self.outcome, Ok(SubmitOutcome::Recorded { id, result, .. })
+            if id == self.id && result.is_ok())
+    }
+
+    /// Returns the receipt of its own transaction.
+    pub(crate) fn into_receipt(self) -> Result<Receipt> {
+        let receipt = Receipt::new(self.order.body, self.outcome?, false)?;
+        Ok(Receipt { movements: self.movements, ..receipt })
     }
 }
 
 impl Manager {
-    /// Executes the operations that were planned for a request, unless its key has been used. A
-    /// failed `plan` is no error for a repeat: the first request may have changed the state.
-    pub(crate) fn execute(&self, intent: &Intent, plan: Result<Plan>) -> Result<Receipt> {
-        let attempt = plan.and_then(|Plan { operations, assessment }| {
-            let mut body = self.body(operations, intent.key.clone(), intent.salt()?)?;
-            match self.submit(&intent.client, &mut body, &assessment)? {
-                SubmitOutcome::Recorded { id, .. } if id != body.id() => self.replay(intent, id),
-                outcome => Receipt::new(body, outcome, false),
+    /// Returns the order that executes the plan of a request, as if the request were new.
+    pub(crate) fn prepare(&self, intent: &Intent, plan: Plan) -> Result<Order> {
+        let body = self.body(plan.operations, intent.key.clone(), intent.salt()?)?;
+        self.order(&intent.client, body, plan.assessment)
+    }
+
+    /// Returns the receipt of a request: that of its own transaction, or of the first with its key.
+    /// A failure to plan is no error for a repeat: the first request may have changed the state.
+    pub(crate) fn conclude(
+        &self,
+        intent: &Intent,
+        submitted: Result<Submission>,
+    ) -> Result<Receipt> {
+        let submitted = submitted.and_then(|it| self.sign_again_if_stale(it));
+        let planned = submitted.as_ref().ok().map(|it| it.order.body.clone());
+        let attempt = submitted.and_then(|submission| match submission.outcome {
+            Ok(SubmitOutcome::Recorded { id, .. }) if id != submission.id => {
+                self.replay(intent, planned.as_ref(), id)
             }
+            _ => submission.into_receipt(),
         });
         let (Some(key), Err(error)) = (&intent.key, &attempt) else { return attempt };
         let lookups = match error.body.code.as_str() {
@@ -109,9 +174,9 @@ impl Manager {
         };
         for lookup in 0..lookups {
             std::thread::sleep(LOOKUP_PAUSE * lookup.min(1));
-            let first = problem::optional(self.client.outcome_by_key(self.user, key))?;
+            let first = problem::optional(self.node()?.outcome_by_key(self.user, key))?;
             if let Some(SubmitOutcome::Recorded { id, .. }) = first {
-                return self.replay(intent, id);
+                return self.replay(intent, planned.as_ref(), id);
             }
         }
         if lookups == 1 {
@@ -121,18 +186,24 @@ impl Manager {
         }
     }
 
-    /// Returns the receipt of `first`, the transaction that used the key of `intent`.
-    fn replay(&self, intent: &Intent, first: TransactionId) -> Result<Receipt> {
+    /// Returns the receipt of `first`, the transaction that used the key of `intent`. `planned` is
+    /// the transaction that the request would make now.
+    fn replay(
+        &self,
+        intent: &Intent,
+        planned: Option<&TransactionBody>,
+        first: TransactionId,
+    ) -> Result<Receipt> {
         let view =
-            self.client.transaction(first).map_err(|it| problem::outcome_unknown(first, it))?;
+            self.node()?.transaction(first).map_err(|it| problem::outcome_unknown(first, it))?;
         let outcome = view.outcome();
         let body = view.transaction.body;
         if body.id() != first {
             let cause = "the node withholds part of it; the credential needs the scope read-all";
             return Err(problem::outcome_unknown(first, cause));
         }
-        if !intent.matches(body.salt) {
-            return Err(problem::idempotency_conflict());
+        if !intent.matches(body.salt) && !planned.is_some_and(|it| have_same_effect(it, &body)) {
+            return Err(problem::idempotency_conflict(first));
         }
         Receipt::new(body, outcome, true)
     }

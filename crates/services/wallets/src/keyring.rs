@@ -7,7 +7,6 @@
 //!   after a few wrong PINs.
 
 use crate::directory::{Directory, KEY_NAME, KeyEntry, Settings};
-use crate::parties::PartyCache;
 use kanjo_auth::AuthError;
 use kanjo_auth::files::{FileVersion, read_private};
 use kanjo_client::keys::{KeyError, KeyFile, KeyStore, Passphrase};
@@ -56,12 +55,11 @@ impl From<Pkcs11Error> for KeyringError {
     }
 }
 
-/// One version of the settings, with its keys and the caches that depend on it.
+/// One version of the settings, with its keys.
 pub(crate) struct Snapshot {
     pub settings: Settings,
     /// The keys of the settings that could be opened.
     pub keys: Vec<Arc<SigningKey>>,
-    pub parties: PartyCache,
     /// Whether a user had the newest key when it was last looked up.
     pub rotated: Mutex<RecentMap<UserId, bool>>,
 }
@@ -69,7 +67,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     fn new(settings: Settings, keys: Vec<Arc<SigningKey>>) -> Arc<Self> {
         let rotated = Mutex::new(RecentMap::new(ROTATED_CACHED));
-        Arc::new(Self { settings, keys, parties: PartyCache::default(), rotated })
+        Arc::new(Self { settings, keys, rotated })
     }
 
     pub(crate) fn key(&self, public: PublicKey) -> Option<&Arc<SigningKey>> {
@@ -176,8 +174,10 @@ impl Keyring {
 
     /// Returns the current settings and keys.
     pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, AuthError> {
+        // The system call comes before the lock, which all requests take.
+        let seen = self.directory.settings_version();
         let mut loaded = self.loaded.lock();
-        let version = self.directory.settings_version();
+        let version = if seen == loaded.0 { seen } else { self.directory.settings_version() };
         if loaded.0 != version {
             let settings = self.directory.settings()?;
             let open = |entry: KeyEntry| {

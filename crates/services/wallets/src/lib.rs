@@ -2,9 +2,9 @@
 //! plain REST. It is an ordinary client of a ledger's nodes.
 //!
 //! ```text
-//!  request ─▶ gate ─▶ operations ─▶ custodian ─▶ ledger ─▶ response, built from the transaction
-//!             API key  customers,    limits, key,    │ replay or conflict
-//!             scopes   decimals      audit log       └─▶ the first transaction with this key
+//!  request ─▶ gate ─▶ plan ───────▶ batcher ──────▶ ledger ─▶ response, from its movements
+//!             API key  customers,    limits, key,     │ replay or conflict
+//!             scopes   decimals      audit log        └─▶ the first transaction with this key
 //! ```
 //! # Invariants
 //! - It keeps no database. Customers, payments and idempotency keys exist only on the ledger, so a
@@ -16,11 +16,14 @@
 //!   a [`rotation`] has replaced that user's key, no customer can get the old one.
 //! - Whatever gives a signature its meaning is proven: a token's decimals, the customer behind an
 //!   external id, the token of a hold, and the terms of a payment request.
+//! - Every cache belongs to one timeline of the ledger, and so does what is planned with it.
 //! - An event, also in a [webhook](webhooks), carries the objects that the routes return.
 //! - A status of 200 means that the transaction succeeded and is final. A request that may have had
 //!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
 #![forbid(unsafe_code)]
 
+mod batcher;
+mod customer_cache;
 pub mod directory;
 mod http;
 mod idempotency;
@@ -29,8 +32,10 @@ mod manager;
 mod parties;
 mod plan;
 mod problem;
+pub mod rebuild;
 pub mod rotation;
 mod server;
+mod service;
 pub mod setup;
 pub mod webhooks;
 

@@ -1,22 +1,19 @@
-//! The state of a Wallets Manager, and the path of its transactions: sign, submit, account.
+//! The manager as one request sees it: one version of the settings, and one timeline.
+//!
+//! A request is first tried on its HTTP thread, where it must not wait. Whatever needs a node then
+//! fails with [`problem::would_wait`], and the request is repeated on a thread that may block.
 
-use crate::keyring::{Keyring, Snapshot};
+use crate::batcher::{Order, Submission};
+use crate::keyring::Snapshot;
 use crate::parties::assign_key;
 use crate::problem::{self, Result};
+use crate::service::{Service, Session};
 use kanjo_api::{BalanceView, SubmitOutcome, TokenRef};
-use kanjo_auth::AuthError;
-use kanjo_auth::audit::writer::Durability;
-use kanjo_client::{
-    Client, ClientError, ProveError, ProvenToken, Prover, TransactionBuilder, VALID_FOR_DEFAULT,
-};
-use kanjo_custody::{Assessment, Custodian, Role, SigningKey};
-use kanjo_proof::TrustPolicy;
+use kanjo_client::{Client, ClientError, ProveError, ProvenToken, Prover, TransactionBuilder};
+use kanjo_custody::{Assessment, SigningKey};
 use kanjo_types::{
-    ChainId, Genesis, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId,
-    WalletId,
+    ChainId, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId, WalletId,
 };
-use parking_lot::Mutex;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,111 +21,101 @@ use std::time::Duration;
 /// before each but the first two. The node that answers may lag behind the leader.
 const SIGNINGS_MAX: u32 = 8;
 const SIGNING_PAUSE: Duration = Duration::from_millis(250);
-/// How long a payment waits for another's query of a bank's terms. Otherwise one request that the
-/// node never answers would hold up the responses to all payments.
-const TERMS_WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// Returns the validity of the manager's transactions.
-pub(crate) fn valid_for(genesis: &Genesis) -> Duration {
-    // Half of the window leaves room for a clock that is ahead of the ledger's.
-    VALID_FOR_DEFAULT.min(Duration::from_millis(genesis.rules.replay_window_ms / 2))
+/// Whether a request may wait for a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// It has only the caches.
+    Cached,
+    /// Its methods may block.
+    Blocking,
 }
 
-/// Everything that requests share. Its methods block.
+/// The context of one request.
 pub(crate) struct Manager {
     pub chain: ChainId,
     /// The author of all transactions, and the sponsor of all customers.
     pub user: UserId,
     /// That user's own wallet.
     pub treasury: WalletId,
-    pub client: Client,
-    pub prover: Prover,
-    pub custodian: Custodian,
-    keyring: Keyring,
-    valid_for: Duration,
-    /// For each token that was paid in, the last height at which its bank is known to have had no
-    /// terms for another, or `None` once it has.
-    without_terms: Mutex<HashMap<TokenId, Option<u64>>>,
+    pub service: Arc<Service>,
+    pub session: Arc<Session>,
+    /// The settings and keys.
+    pub snapshot: Arc<Snapshot>,
+    mode: Mode,
 }
 
 impl Manager {
-    pub(crate) fn open(
-        keyring: Keyring,
-        client: Client,
-        policy: TrustPolicy,
-    ) -> std::result::Result<Self, AuthError> {
-        let genesis = keyring.directory.genesis()?;
-        let (chain, rules, valid_for) = (genesis.chain_id(), &genesis.rules, valid_for(&genesis));
-        let (user, audit) = (keyring.snapshot()?.settings.user(chain), keyring.directory.audit());
-        let client = client.bound_to(chain);
-        // The margin covers the validity, and the ledger's time lagging by as much again.
-        let margin_ms = u64::try_from(2 * valid_for.as_millis()).unwrap_or(u64::MAX);
-        let repeat_window_ms = rules.idempotency_window_ms.saturating_sub(margin_ms);
-        Ok(Self {
-            chain,
-            user,
-            treasury: WalletId::derive(chain, user, 0),
-            prover: Prover::new(client.clone(), genesis, policy),
-            client,
-            custodian: Custodian::open(&audit, Durability::Disk, repeat_window_ms)?,
-            keyring,
-            valid_for,
-            without_terms: Mutex::default(),
-        })
+    /// Takes the present settings and timeline.
+    pub(crate) fn new(service: &Arc<Service>, mode: Mode) -> Result<Self> {
+        let snapshot = service.keyring.snapshot().map_err(problem::signing_unavailable)?;
+        Ok(Self::with(service, snapshot, service.session(), mode))
     }
 
-    /// Returns whether a payment in `token` in the block at `height` can have gone to another bank.
-    /// The node is asked at most once for each block, so that a ledger with one bank does not have
-    /// to look up each payment. Without an answer in time, it can have.
-    pub(crate) fn may_have_crossed(&self, token: TokenId, height: u64) -> bool {
-        let Some(mut known) = self.without_terms.try_lock_for(TERMS_WAIT_MAX) else { return true };
-        let checked = known.entry(token).or_insert(Some(0));
-        if checked.is_some_and(|checked| checked < height) {
-            let Ok(position) = self.client.interbank_position(&TokenRef::Number(token)) else {
-                return true;
-            };
-            *checked = position.agreements.is_empty().then_some(height);
-        }
-        checked.is_none()
+    /// Takes the settings and the timeline with which an order was made.
+    pub(crate) fn of(service: &Arc<Service>, order: &Order, mode: Mode) -> Self {
+        Self::with(service, order.snapshot.clone(), order.session.clone(), mode)
     }
 
-    /// Returns the current settings and keys.
-    pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>> {
-        self.keyring.snapshot().map_err(problem::signing_unavailable)
+    fn with(
+        service: &Arc<Service>,
+        snapshot: Arc<Snapshot>,
+        session: Arc<Session>,
+        mode: Mode,
+    ) -> Self {
+        let Service { chain, user, treasury, .. } = **service;
+        Self { chain, user, treasury, service: service.clone(), session, snapshot, mode }
+    }
+
+    /// Returns the same context for a thread that may block.
+    pub(crate) fn blocking(self) -> Self {
+        Self { mode: Mode::Blocking, ..self }
+    }
+
+    /// Returns the client of the ledger.
+    pub(crate) fn node(&self) -> Result<&Client> {
+        self.prover().map(|_| &self.session.client)
+    }
+
+    /// Returns the reader of proven rows.
+    pub(crate) fn prover(&self) -> Result<&Prover> {
+        (self.mode == Mode::Blocking)
+            .then_some(&self.session.prover)
+            .ok_or_else(problem::would_wait)
     }
 
     /// Returns the key that `user` has on the ledger, if the settings name it.
-    pub(crate) fn key_on_ledger(
-        &self,
-        snapshot: &Snapshot,
-        user: UserId,
-    ) -> Result<Option<PublicKey>> {
-        match self.client.user(user).map_err(problem::ledger_unavailable)?.current.record {
-            Record::User(record) => Ok(snapshot.settings.held_key(&record.access)),
+    pub(crate) fn key_on_ledger(&self, user: UserId) -> Result<Option<PublicKey>> {
+        match self.node()?.user(user).map_err(problem::ledger_unavailable)?.current.record {
+            Record::User(record) => Ok(self.snapshot.settings.held_key(&record.access)),
             _ => Ok(None),
         }
     }
 
     /// Returns the key that signs for `user`. During a rotation, it asks the ledger unless the user
     /// is known to have the newest key: a node throttles clients that guess wrong.
-    fn key_of<'a>(&self, snapshot: &'a Snapshot, user: UserId) -> Result<&'a SigningKey> {
+    fn key_of(&self, user: UserId) -> Result<Arc<SigningKey>> {
+        let snapshot = &self.snapshot;
         let newest = snapshot.settings.newest_key();
         let mut key = Some(newest);
         if snapshot.settings.is_rotating() && snapshot.rotated.lock().get(&user) != Some(&true) {
-            key = self.key_on_ledger(snapshot, user)?;
+            key = self.key_on_ledger(user)?;
             *snapshot.rotated.lock().entry(user, || false) = key == Some(newest);
         }
-        let key = key.and_then(|key| snapshot.key(key));
-        key.map(|key| &**key).ok_or_else(|| problem::key_missing(user))
+        key.and_then(|key| snapshot.key(key)).cloned().ok_or_else(|| problem::key_missing(user))
     }
 
     /// Returns a token with its proven symbol and decimals.
     pub(crate) fn token(&self, token: &TokenRef) -> Result<ProvenToken> {
-        self.prover.token(&token.to_string()).map_err(|error| match error {
+        let name = token.to_string();
+        if let Some(known) = self.session.prover.known_token(&name) {
+            return Ok(known);
+        }
+        self.prover()?.token(&name).map_err(|error| match error {
             // The node refuses numbers that no token can have.
             ProveError::UnknownToken(_)
             | ProveError::Client(ClientError::Refused { status: 400, .. }) => {
-                problem::unknown_value("token", "token", &token.to_string())
+                problem::unknown_value("token", "token", &name)
             }
             error => problem::of_proof(error),
         })
@@ -139,22 +126,15 @@ impl Manager {
         self.token(&TokenRef::Number(id))
     }
 
-    /// Returns the symbols and decimals of the tokens that a transaction pays in.
-    pub(crate) fn tokens_of(
-        &self,
-        assessment: &Assessment,
-    ) -> Result<impl Fn(TokenId) -> Option<(String, u8)> + use<>> {
-        let tokens = assessment.outlays.iter().map(|it| self.token_of(it.token));
-        let tokens = tokens.collect::<Result<Vec<_>>>()?;
-        Ok(move |id| {
-            tokens.iter().find(|token| token.id == id).map(|it| (it.symbol.clone(), it.decimals))
-        })
+    /// Returns the tokens that a transaction pays in.
+    pub(crate) fn tokens_of(&self, assessment: &Assessment) -> Result<Vec<ProvenToken>> {
+        assessment.outlays.iter().map(|it| self.token_of(it.token)).collect()
     }
 
     /// Returns a wallet's balance in a token, if it has one. Later reads are at least as recent.
     pub(crate) fn balance(&self, wallet: WalletId, token: TokenId) -> Result<Option<BalanceView>> {
-        let view = self.client.wallet_page(wallet, token).map_err(problem::of_query)?;
-        self.client.require_height(view.height);
+        let view = self.node()?.wallet_page(wallet, token).map_err(problem::of_query)?;
+        self.node()?.require_height(view.height);
         Ok(view.balances.into_iter().find(|it| it.token == token))
     }
 
@@ -165,67 +145,67 @@ impl Manager {
         idempotency_key: Option<String>,
         salt: u64,
     ) -> Result<TransactionBody> {
-        let builder = TransactionBuilder::new(self.chain, self.user).valid_for(self.valid_for);
-        let body = builder.operations(operations).body_with_salt(salt);
-        let body = TransactionBody { idempotency_key, ..body };
+        let builder = TransactionBuilder::new(self.chain, self.user);
+        let body = builder.valid_for(self.service.valid_for).operations(operations);
+        let body = TransactionBody { idempotency_key, ..body.body_with_salt(salt) };
         body.validate().map(|()| body).map_err(problem::of_refusal)
     }
 
-    /// Signs within the limits of `client`, submits, and waits for the outcome. Unless the error is
-    /// `outcome_unknown`, the transaction had no effect.
-    ///
-    /// If a rotation gets in between, the body is signed again. It keeps its id, so it cannot be
-    /// executed twice; only the creation of a customer changes, because its id depends on the key.
-    pub(crate) fn submit(
+    /// Returns the order to sign `body` within the limits of `client`.
+    pub(crate) fn order(
         &self,
         client: &str,
-        body: &mut TransactionBody,
-        assessment: &Assessment,
-    ) -> Result<SubmitOutcome> {
-        let mut signings = 0;
-        loop {
-            let snapshot = self.snapshot()?;
-            let outcome = self.submit_once(&snapshot, client, body, assessment)?;
-            signings += 1;
-            let is_stale =
-                matches!(outcome, SubmitOutcome::Refused { refusal: Refusal::BadSignature, .. })
-                    && (snapshot.settings.is_rotating()
-                        || !Arc::ptr_eq(&snapshot, &self.snapshot()?));
-            if !is_stale || signings == SIGNINGS_MAX {
-                return Ok(outcome);
-            }
-            std::thread::sleep(SIGNING_PAUSE * (signings - 1).min(1));
-        }
+        mut body: TransactionBody,
+        assessment: Assessment,
+    ) -> Result<Order> {
+        let key = self.key_of(self.user)?;
+        assign_key(&mut body, key.public());
+        Ok(Order {
+            client: client.to_owned(),
+            tokens: self.tokens_of(&assessment)?,
+            key,
+            party_keys: body.parties().iter().map(|it| self.key_of(*it)).collect::<Result<_>>()?,
+            body,
+            assessment,
+            snapshot: self.snapshot.clone(),
+            session: self.session.clone(),
+        })
     }
 
-    fn submit_once(
-        &self,
-        snapshot: &Snapshot,
-        client: &str,
-        body: &mut TransactionBody,
-        assessment: &Assessment,
-    ) -> Result<SubmitOutcome> {
-        let (limits, key) =
-            (snapshot.settings.limits_of(client), self.key_of(snapshot, self.user)?);
-        assign_key(body, key.public());
-        let party_keys = body.parties().iter().map(|party| self.key_of(snapshot, *party));
-        let party_keys = party_keys.collect::<Result<Vec<_>>>()?;
-        let token_of = self.tokens_of(assessment)?;
-        let (own, role) = (body.id(), Role { name: client, limits: &limits, key });
-        let signed =
-            self.custodian.sign_assessed(role, &party_keys, body.clone(), assessment, &token_of);
-        let (transaction, charge) = signed.map_err(problem::of_custody)?;
-        let outcome = self.client.submit_for_outcome(&transaction);
-        match &outcome {
-            Ok(SubmitOutcome::Recorded { id, result, .. }) if *id == own && result.is_ok() => {}
-            Ok(SubmitOutcome::Refused { refusal: refusal @ Refusal::AlreadyUsed, .. }) => {
-                return Err(problem::outcome_unknown(own, refusal));
+    /// Signs and submits, and waits for the outcome.
+    pub(crate) fn submit(&self, order: Order) -> Result<Submission> {
+        self.sign_again_if_stale(self.submit_once(order)?)
+    }
+
+    fn submit_once(&self, order: Order) -> Result<Submission> {
+        self.node()?;
+        let id = order.body.id();
+        let submission = self.service.batcher.submit(order).blocking_recv();
+        submission.map_err(|error| problem::outcome_unknown(id, error))
+    }
+
+    /// Signs a body again if a rotation got in between. It keeps its id, so it cannot be executed
+    /// twice; only the creation of a customer changes, because its id depends on the key.
+    pub(crate) fn sign_again_if_stale(&self, mut submission: Submission) -> Result<Submission> {
+        for signings in 1..SIGNINGS_MAX {
+            let Ok(SubmitOutcome::Refused { refusal: Refusal::BadSignature, .. }) =
+                submission.outcome
+            else {
+                break;
+            };
+            std::thread::sleep(SIGNING_PAUSE * (signings - 1).min(1));
+            let present = Self {
+                session: submission.order.session.clone(),
+                ..Self::new(&self.service, self.mode)?
+            };
+            let signed_with = &submission.order.snapshot;
+            if !signed_with.settings.is_rotating() && Arc::ptr_eq(signed_with, &present.snapshot) {
+                submission.order.body.parties().iter().for_each(|party| present.forget(*party));
+                break;
             }
-            Err(error @ ClientError::OutcomeUnknown { .. }) => {
-                return Err(problem::outcome_unknown(own, error));
-            }
-            _ => self.custodian.release(charge),
+            let Order { client, body, assessment, .. } = submission.order;
+            submission = present.submit_once(present.order(&client, body, assessment)?)?;
         }
-        outcome.map_err(problem::ledger_unavailable)
+        Ok(submission)
     }
 }

@@ -1,31 +1,29 @@
 //! Parties: the customers, the treasury and the other wallets that a request can name.
 //!
 //! # Invariants
-//! - A [`Party`] never changes, so it can be cached, and is the same in a repeated response. The
-//!   exception is a customer whose keys someone else has replaced.
-//! - An external id leads to a customer only by a proof, or because this process assigned it.
+//! - A [`Party`] never changes within a timeline, so it can be cached, and is the same in a
+//!   repeated response. The exception is a customer whose keys someone else has replaced.
+//! - An external id leads to a customer only by a proof, or because this manager assigned it.
 
+use crate::customer_cache::{CachedCustomer, Trust};
 use crate::directory::Settings;
-use crate::keyring::Snapshot;
 use crate::manager::Manager;
 use crate::problem::{self, Result};
-use kanjo_api::{UserView, schema};
+use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, UserSummary, WalletOwner};
+use kanjo_api::schema;
 use kanjo_client::Optional as _;
 use kanjo_client::{AttributeOpening, Client, ClientError, Page};
-use kanjo_limits::RecentMap;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::{Record, RowKey, Table, UserRecord};
 use kanjo_types::{
     Access, ChainId, Hash, Operation, PublicKey, TokenId, TransactionBody, UserId, WalletId,
 };
-use parking_lot::Mutex;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use utoipa::ToSchema;
 
 /// The name of the manager's own wallet.
 const TREASURY: &str = "treasury";
-/// Minimum number of addresses that are cached. A customer has up to three.
-const CACHED: usize = 131_072;
 
 /// The owner of a wallet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -56,6 +54,16 @@ pub(crate) struct Party {
 }
 
 impl Party {
+    fn customer(
+        (CachedCustomer { id, external_id, .. }, wallet): (CachedCustomer, WalletId),
+    ) -> Self {
+        Self { kind: PartyKind::Customer, wallet, customer: Some(id), external_id }
+    }
+
+    fn other(kind: PartyKind, wallet: WalletId) -> Self {
+        Self { kind, wallet, customer: None, external_id: None }
+    }
+
     /// Returns whether the manager does not hold the wallet.
     pub(crate) fn is_external(&self) -> bool {
         self.kind == PartyKind::External
@@ -63,7 +71,7 @@ impl Party {
 }
 
 /// A way to name a party.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug)]
 pub(crate) enum Address {
     Treasury,
     Customer(UserId),
@@ -79,15 +87,6 @@ impl Address {
             Err(_) if text == TREASURY => Self::Treasury,
             Err(_) => Self::ExternalId(text.to_owned()),
         }
-    }
-}
-
-/// The parties that were used recently.
-pub(crate) struct PartyCache(Mutex<RecentMap<Address, Party>>);
-
-impl Default for PartyCache {
-    fn default() -> Self {
-        Self(Mutex::new(RecentMap::new(CACHED)))
     }
 }
 
@@ -119,86 +118,116 @@ impl Manager {
 
     /// Returns the party at an address, or `None` if there is none.
     pub(crate) fn find(&self, address: Address) -> Result<Option<Party>> {
-        let snapshot = self.snapshot()?;
-        let cached = snapshot.parties.0.lock().get(&address).cloned();
-        let found = cached.map_or_else(|| self.look_up(&snapshot, &address), |it| Ok(Some(it)))?;
-        let Some(party) = found else { return Ok(None) };
-        let mut cache = snapshot.parties.0.lock();
-        // The response will name the party by its wallet.
-        cache.entry(Address::Wallet(party.wallet), || party.clone());
-        Ok(Some(cache.entry(address, || party).clone()))
-    }
-
-    /// Returns the party of a customer that this process has just created, and caches it.
-    pub(crate) fn created(&self, id: UserId, external_id: Option<String>) -> Result<Party> {
-        let party = self.customer_party(id, external_id.clone());
-        let addresses = [Address::Customer(id), Address::Wallet(party.wallet)];
-        let snapshot = self.snapshot()?;
-        let mut cache = snapshot.parties.0.lock();
-        for address in addresses.into_iter().chain(external_id.map(Address::ExternalId)) {
-            cache.entry(address, || party.clone());
-        }
-        Ok(party)
-    }
-
-    fn customer_party(&self, id: UserId, external_id: Option<String>) -> Party {
-        let wallet = WalletId::derive(self.chain, id, 0);
-        Party { kind: PartyKind::Customer, wallet, customer: Some(id), external_id }
-    }
-
-    fn look_up(&self, snapshot: &Snapshot, address: &Address) -> Result<Option<Party>> {
-        let other = |kind, wallet| Party { kind, wallet, customer: None, external_id: None };
         match address {
-            Address::Treasury => Ok(Some(other(PartyKind::Treasury, self.treasury))),
-            Address::Wallet(wallet) if *wallet == self.treasury => {
-                self.look_up(snapshot, &Address::Treasury)
-            }
-            Address::Wallet(wallet) => {
-                let Some(view) =
-                    problem::optional(self.client.wallet_page(*wallet, Default::default()))?
-                else {
-                    return Ok(None);
-                };
-                // A node that lacks the owner is behind, which must not make the wallet external.
-                let owner = self.client.user(view.owner).map_err(problem::ledger_unavailable)?;
-                let customer =
-                    self.as_customer(snapshot, owner)?.filter(|owner| owner.wallet == *wallet);
-                Ok(Some(customer.unwrap_or(other(PartyKind::External, *wallet))))
-            }
+            Address::Treasury => self.with_wallet(self.treasury),
+            Address::Wallet(wallet) => self.with_wallet(wallet),
             Address::Customer(id) => {
-                let user = problem::optional(self.client.user(*id))?.filter(|user| user.id == *id);
-                user.map_or(Ok(None), |user| self.as_customer(snapshot, user))
+                let party = self.with_wallet(WalletId::derive(self.chain, id, 0))?;
+                Ok(party.filter(|it| it.customer == Some(id)))
             }
-            Address::ExternalId(external_id) => {
-                let key = RowKey::external_id(LabelKind::User, external_id, self.user);
-                match self.prover.record(Table::ExternalIds, key).map_err(problem::of_proof)? {
-                    Some(Record::ExternalId(record)) => match record.subject {
-                        LabelSubject::User(id) => self.find(Address::Customer(id)),
-                        _ => Ok(None),
-                    },
-                    _ => Ok(None),
-                }
+            Address::ExternalId(external_id) => self.with_external_id(external_id),
+        }
+    }
+
+    fn cached(&self, wallet: WalletId) -> Option<Party> {
+        if wallet == self.treasury {
+            return Some(Party::other(PartyKind::Treasury, wallet));
+        }
+        let external = || Party::other(PartyKind::External, wallet);
+        match self.service.customers.with_wallet(wallet) {
+            Some((it, _)) if self.snapshot.settings.abandoned.contains(&it.id) => Some(external()),
+            Some(customer) => Some(Party::customer(customer)),
+            None => self.session.external.lock().get(&wallet).map(|()| external()),
+        }
+    }
+
+    fn with_wallet(&self, wallet: WalletId) -> Result<Option<Party>> {
+        match self.cached(wallet) {
+            Some(party) => Ok(Some(party)),
+            None => self.owner_of(wallet)?.map(|it| self.learn(&it)).transpose(),
+        }
+    }
+
+    /// Returns a wallet with its owner, as they are now.
+    pub(crate) fn owner_of(&self, wallet: WalletId) -> Result<Option<WalletOwner>> {
+        let found = self.node()?.wallet_owners(&[wallet]).map_err(problem::of_query)?;
+        Ok(found.into_iter().find(|it| it.wallet == wallet))
+    }
+
+    fn with_external_id(&self, external_id: String) -> Result<Option<Party>> {
+        if let Some(found) = self.service.customers.with_external_id(&external_id) {
+            let is_abandoned = self.snapshot.settings.abandoned.contains(&found.0.id);
+            return Ok((!is_abandoned).then(|| Party::customer(found)));
+        }
+        let key = RowKey::external_id(LabelKind::User, &external_id, self.user);
+        let record = self.prover()?.record(Table::ExternalIds, key).map_err(problem::of_proof)?;
+        let Some(Record::ExternalId(record)) = record else { return Ok(None) };
+        let LabelSubject::User(id) = record.subject else { return Ok(None) };
+        Ok(self.find(Address::Customer(id))?.map(|_| self.assigned(id, Some(external_id))))
+    }
+
+    /// Looks up all of `wallets` that are not cached, with one request for every 256.
+    pub(crate) fn prefetch(&self, wallets: impl IntoIterator<Item = WalletId>) -> Result<()> {
+        let missing = wallets.into_iter().filter(|wallet| self.cached(*wallet).is_none());
+        for wallets in Vec::from_iter(BTreeSet::from_iter(missing)).chunks(ACCOUNTS_PAGE_MAX) {
+            for found in self.node()?.wallet_owners(wallets).map_err(problem::of_query)? {
+                self.learn(&found)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Returns the party of a wallet that a node has described, and caches it.
+    pub(crate) fn learn(&self, WalletOwner { wallet, owner, .. }: &WalletOwner) -> Result<Party> {
+        let is_first = *wallet == WalletId::derive(self.chain, owner.id, 0);
+        let customer = if is_first { self.as_customer(owner)? } else { None };
+        Ok(customer.or_else(|| self.cached(*wallet)).unwrap_or_else(|| {
+            self.session.external.lock().entry(*wallet, || ());
+            Party::other(PartyKind::External, *wallet)
+        }))
+    }
+
+    /// Returns the party of a customer whose external id is proven, or which this process has just
+    /// created, and caches it.
+    pub(crate) fn assigned(&self, id: UserId, external_id: Option<String>) -> Party {
+        self.remember(CachedCustomer { id, external_id, trust: Trust::Proven })
+    }
+
+    fn remember(&self, customer: CachedCustomer) -> Party {
+        self.service.customers.insert(self.session.timeline, &customer);
+        let wallet = WalletId::derive(self.chain, customer.id, 0);
+        Party::customer((customer, wallet))
+    }
+
+    /// Makes the next request look up a user again, whose keys may have been replaced.
+    pub(crate) fn forget(&self, id: UserId) {
+        if self.service.customers.with_wallet(WalletId::derive(self.chain, id, 0)).is_some() {
+            self.remember(CachedCustomer { id, external_id: None, trust: Trust::Withdrawn });
         }
     }
 
     /// Returns the party of a user who is a customer. Anyone can register the manager's public key,
     /// but nobody else as the manager.
-    fn as_customer(&self, snapshot: &Snapshot, user: UserView) -> Result<Option<Party>> {
-        let (settings, id) = (&snapshot.settings, user.id);
-        let Record::User(record) = &user.current.record else { return Ok(None) };
-        if record.sponsor != self.user || id == self.user || settings.abandoned.contains(&id) {
+    pub(crate) fn as_customer(&self, user: &UserSummary) -> Result<Option<Party>> {
+        let (settings, id) = (&self.snapshot.settings, user.id);
+        if user.sponsor != self.user || id == self.user || settings.abandoned.contains(&id) {
             return Ok(None);
         }
-        if !settings.is_own(&record.access) {
+        if !settings.is_own(&user.access) {
             // A process that has missed a rotation must not take customers for strangers.
-            let own_key = self.key_on_ledger(snapshot, self.user)?;
-            return own_key.map(|_| None).ok_or_else(|| problem::key_missing(self.user));
+            self.key_on_ledger(self.user)?.ok_or_else(|| problem::key_missing(self.user))?;
+            self.forget(id);
+            return Ok(None);
         }
-        let is_customer = record.version == 1
-            || had_own_key(&self.client, self.chain, settings, id).map_err(problem::of_query)?;
-        let external_id = user.label.and_then(|label| label.external_id);
-        Ok(is_customer.then(|| self.customer_party(id, external_id)))
+        if let Some(known) = self.service.customers.with_wallet(WalletId::derive(self.chain, id, 0))
+        {
+            return Ok(Some(Party::customer(known)));
+        }
+        let is_customer = user.version == 1
+            || had_own_key(self.node()?, self.chain, settings, id).map_err(problem::of_query)?;
+        let external_id = user.label.as_ref().and_then(|label| label.external_id.clone());
+        let customer = CachedCustomer { id, external_id, trust: Trust::Reported };
+        Ok(is_customer.then(|| self.remember(customer)))
     }
 }
 

@@ -40,13 +40,20 @@ pub(crate) const CODES: &[Code] = &[
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
     Code(422, "too_many_payers", "A batch, or the refund of a split, takes money from more than 15 customers."),
     Code(422, "name_not_attested", "The manager may not attest names: no operator has given it a quota of users."),
-    Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request."),
+    Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request, which `duplicate_of` names."),
     Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
     Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
     Code(503, "invalid_proof", "A node's answer contradicts the genesis. Nothing was signed."),
     Code(503, "webhook_unavailable", "The files of the parked events are unusable."),
     Code(503, "signing_unavailable", "The PKCS#11 token, the limits or the random number generator failed. Nothing was signed."),
 ];
+
+/// The code of an error that no client gets: the request is repeated on a thread that may block.
+pub(crate) const WOULD_WAIT: &str = "would_wait";
+
+pub(crate) fn would_wait() -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, WOULD_WAIT, "")
+}
 
 pub(crate) fn unavailable(code: &str, cause: impl Display, detail: &str) -> ApiError {
     // The cause may name addresses and files that are not the client's concern.
@@ -80,9 +87,15 @@ pub(crate) fn outcome_unknown(id: TransactionId, cause: impl Display) -> ApiErro
     unavailable("outcome_unknown", cause, &detail).body.with_transaction(id).into()
 }
 
-pub(crate) fn idempotency_conflict() -> ApiError {
-    let detail = "This Idempotency-Key was used for another request; use a new key.";
-    invalid(Refusal::IdempotencyConflict.code(), detail, "Idempotency-Key")
+/// Returns the error for a request whose key belongs to the transaction `first`.
+pub(crate) fn idempotency_conflict(first: TransactionId) -> ApiError {
+    let detail = format!(
+        "This Idempotency-Key belongs to another request, whose transaction is {first}. If that \
+         was a payment, /v1/payments/{first}-0 shows it. Use a new key only for something new."
+    );
+    let mut conflict = invalid(Refusal::IdempotencyConflict.code(), &detail, "Idempotency-Key");
+    conflict.body.ids.duplicate_of = Some(first.to_string());
+    conflict
 }
 
 /// Returns the 422 for a `field` that is well-formed, but breaks the rule that `code` names.

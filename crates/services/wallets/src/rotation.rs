@@ -19,14 +19,14 @@
 
 use crate::directory::{Checkpoint, Directory, KeyEntry, Settings, lock_audit};
 use crate::keyring::{Keyring, Snapshot};
-use crate::manager::valid_for;
 use crate::parties::had_own_key;
+use crate::service::valid_for;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
 use kanjo_auth::AuthError;
 use kanjo_auth::audit::writer::Durability;
 use kanjo_client::{BuildError, Client, ClientError, ProveError, Prover, TransactionBuilder};
-use kanjo_custody::{Assessment, Custodian, CustodyError, Limits, Role};
+use kanjo_custody::{Assessment, Custodian, CustodyError, Limits, Role, SigningRequest};
 use kanjo_proof::TrustPolicy;
 use kanjo_types::money::PARTIES_MAX;
 use kanjo_types::record::{RowKey, Table, UserRecord};
@@ -459,9 +459,9 @@ impl Rotator<'_> {
         let limits = Limits::default();
         let key = key(own.first().map_or(newest, |it| it.1))?;
         let role = Role { name: ROLE, limits: &limits, key };
-        let assessment = Assessment::of(&body.operations);
-        let (signed, _) =
-            self.custodian.sign_assessed(role, &party_keys, body, &assessment, &|_| None)?;
+        let (assessment, party_keys) = (&Assessment::of(&body.operations), &party_keys);
+        let request = SigningRequest { role, party_keys, body, assessment, token_of: &|_| None };
+        let (signed, _) = self.custodian.sign_assessed(request)?;
         Ok(self.scanner.client.submit_for_outcome(&signed)?)
     }
 

@@ -3,7 +3,7 @@
 use crate::directory::lock_audit;
 use crate::http;
 use crate::keyring::Keyring;
-use crate::manager::Manager;
+use crate::service::Service;
 use crate::webhooks::Supervisor;
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::{Client, ClientError};
@@ -77,14 +77,15 @@ impl Server {
         let path = directory.path();
         let lock =
             lock_audit(&directory.audit())?.ok_or_else(|| StartError::Locked(path.to_owned()))?;
-        let gate = Arc::new(Gate::for_service(path, address, &access, http::ROUTES)?);
+        let gate = Gate::for_service(path, address, &access, http::ROUTES)?;
+        let gate = Arc::new(gate.with_local_monitor(path, address)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
         let directory = directory.clone();
-        let manager = Arc::new(Manager::open(keyring, client, policy)?);
-        check_node(&manager.client)?;
-        let user = manager.user;
-        let webhooks = Supervisor::start(directory, manager.clone())?;
-        let router = http::router(manager, webhooks.monitors(), gate.clone(), limiter.clone());
+        let shared = Arc::new(Service::open(keyring, &client, policy)?);
+        check_node(&shared.client)?;
+        let user = shared.user;
+        let webhooks = Supervisor::start(directory, shared.clone())?;
+        let router = http::router(shared, webhooks.monitors(), gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
         Ok(Self { service, _webhooks: webhooks, user, _lock: lock })
     }

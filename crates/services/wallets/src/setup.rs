@@ -17,8 +17,16 @@ pub const FIRST_SCOPES: [Scope; 5] =
 /// A [random passphrase](create_passphrase) cannot be guessed, so it needs no costly derivation.
 pub const RANDOM_PASSPHRASE_COST: KdfCost = KdfCost { memory_kib: 64, passes: 1, lanes: 1 };
 /// The quotas that a manager uses up in proportion to its customers and their payments.
-const LIFTED_QUOTAS: [Resource; 4] =
-    [Resource::Users, Resource::Attributes, Resource::StorageBytes, Resource::LogBytes];
+const LIFTED_QUOTAS: [Resource; 8] = [
+    Resource::Users,
+    Resource::Attributes,
+    Resource::Schedules,
+    Resource::PendingPayments,
+    Resource::Bundles,
+    Resource::Proposals,
+    Resource::StorageBytes,
+    Resource::LogBytes,
+];
 
 /// Writes a passphrase of 256 random bits to a private file, and returns it.
 ///

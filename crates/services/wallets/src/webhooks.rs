@@ -7,7 +7,7 @@
 
 use crate::directory::{self, Directory};
 use crate::http::events::{EventTranslator, type_names};
-use crate::manager::Manager;
+use crate::service::Service;
 use kanjo_api::events::EventId;
 use kanjo_auth::files::{FileVersion, private_dir};
 use kanjo_events::secrets::Secrets;
@@ -204,14 +204,14 @@ impl Webhook {
     /// Delivers events until `stop` gets a value or is dropped.
     fn run(
         &self,
-        manager: Arc<Manager>,
+        service: Arc<Service>,
         monitor: Monitor,
         stop: oneshot::Receiver<()>,
     ) -> Result<(), WebhookError> {
         let settings = self.settings()?;
         let relay = Relay::open(Config {
-            client: manager.client.clone(),
-            translator: Arc::new(EventTranslator { manager, types: patterns(&settings)? }),
+            client: service.client.clone(),
+            translator: Arc::new(EventTranslator { service, types: patterns(&settings)? }),
             destination: Arc::new(self.destination(&settings)?),
             cursor_file: self.cursor_file(),
             after: Some(settings.after),
@@ -267,16 +267,16 @@ pub(crate) struct Supervisor {
 }
 
 impl Supervisor {
-    pub(crate) fn start(directory: Directory, manager: Arc<Manager>) -> io::Result<Self> {
+    pub(crate) fn start(directory: Directory, service: Arc<Service>) -> io::Result<Self> {
         let (monitors, (stop, stopped)) = (Monitors::default(), mpsc::channel());
         let mut running = BTreeMap::new();
-        reload(&directory, &manager, &monitors, &mut running);
+        reload(&directory, &service, &monitors, &mut running);
         let shared = monitors.clone();
         let thread =
             std::thread::Builder::new().name("kanjo-webhooks".into()).spawn(move || {
                 while stopped.recv_timeout(RELOAD_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout)
                 {
-                    reload(&directory, &manager, &shared, &mut running);
+                    reload(&directory, &service, &shared, &mut running);
                 }
             })?;
         Ok(Self { monitors, _worker: Worker(Some((stop, thread))) })
@@ -290,7 +290,7 @@ impl Supervisor {
 /// Stops the relays whose webhooks were changed or removed, and starts those that are missing.
 fn reload(
     directory: &Directory,
-    manager: &Arc<Manager>,
+    service: &Arc<Service>,
     monitors: &Monitors,
     running: &mut BTreeMap<String, Running>,
 ) {
@@ -307,13 +307,13 @@ fn reload(
     monitors.lock().retain(|name, _| find(name).is_some());
     for webhook in webhooks {
         let Entry::Vacant(vacancy) = running.entry(webhook.name.clone()) else { continue };
-        let (version, manager) = (version_of(&webhook), manager.clone());
+        let (version, service) = (version_of(&webhook), service.clone());
         let new = (webhook.clone(), Monitor::default());
         let monitor = monitors.lock().entry(webhook.name.clone()).or_insert(new).1.clone();
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             let _span = tracing::error_span!("webhook", name = webhook.name).entered();
-            if let Err(error) = webhook.run(manager, monitor.clone(), stopped) {
+            if let Err(error) = webhook.run(service, monitor.clone(), stopped) {
                 tracing::error!("cannot deliver events: {error}");
                 monitor.update(|it| it.problem = Some(error.to_string()));
             }

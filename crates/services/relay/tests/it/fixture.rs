@@ -144,7 +144,7 @@ impl Zones {
 
     pub fn zone_balance(&self, customer: usize) -> u128 {
         let wallet = self.pair.zone_wallet(self.customers[customer].user);
-        self.financial.wallet(wallet).unwrap().balances[0].balance.0
+        self.financial.wallet(wallet).unwrap().balances[0].balance.gain()
     }
 
     pub fn check_at(&self, business: &Client) -> Result<Report, kanjo_relay::CheckError> {

@@ -205,7 +205,7 @@ fn kill_every_process(financial_nodes: usize, processes: usize) {
     assert_eq!(zones.check().differences, []);
     let (issued, (company, account)) = (conversions.iter().sum::<i64>() as u64, ACCOUNTS[0]);
     let wallet = zones.network.financial.genesis.wallet_id(company, 0).unwrap();
-    assert_eq!(zones.financial.wallet(wallet).unwrap().balances[0].balance, Amount(issued.into()));
+    assert_eq!(zones.financial.wallet(wallet).unwrap().balances[0].balance.gain(), issued.into());
     assert_eq!(core.balance(account).unwrap().balance, (1_000_000 - issued).to_string());
     // The customers' tokens were issued past the bank link, and are all that it cannot explain.
     let report = auditor.reconciliation(None).unwrap();

@@ -115,7 +115,7 @@ pub fn done(banks: &Banks, name: &str, request: &Request) {
 
 pub fn balance(client: &Client, wallet: WalletId) -> u128 {
     let view = client.wallet(wallet).expect("a wallet");
-    view.balances.iter().find(|held| held.token == EUR).map_or(0, |held| held.balance.0)
+    view.balances.iter().find(|held| held.token == EUR).map_or(0, |held| held.balance.gain())
 }
 
 /// A ledger with a netting of three banks, whose terminals run and whose wallets hold 1,000 each.

@@ -1,47 +1,19 @@
 //! Requests and answers that are lost between a manager and its node.
 
-use crate::rig::{App, Ledger, start, wait, yen};
-use kanjo_client::{Client, Limits};
+use crate::rig::{App, Fate, Ledger, proxy, start, wait, yen};
+use kanjo_client::Client;
 use kanjo_types::quota::{QUOTA_MAX, Resource};
 use serde_json::json;
-use std::io::{Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
-use std::time::Duration;
 
 /// Returns a client of a proxy for the node that never answers a request that starts with `prefix`,
 /// and passes it on only if `is_delivered`.
 fn lossy_proxy(ledger: &Ledger, prefix: &'static str, is_delivered: bool) -> Client {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (own, node) = (
-        listener.local_addr().unwrap(),
-        ledger.client.url().trim_start_matches("http://").to_owned(),
-    );
-    let relay = move |mut client: TcpStream, mut node: TcpStream| {
-        let (mut from_node, mut to_client) = (node.try_clone()?, client.try_clone()?);
-        thread::spawn(move || std::io::copy(&mut from_node, &mut to_client));
-        let mut buffer = [0; 65_536];
-        loop {
-            let length = client.read(&mut buffer)?;
-            let is_lost = buffer.starts_with(prefix.as_bytes());
-            if is_lost {
-                client.shutdown(Shutdown::Write)?;
-            }
-            if length == 0 || (is_lost && !is_delivered) {
-                return std::io::Result::Ok(());
-            }
-            node.write_all(&buffer[..length])?;
-        }
-    };
-    thread::spawn(move || {
-        for client in listener.incoming() {
-            let (client, node) = (client.unwrap(), TcpStream::connect(&node).unwrap());
-            thread::spawn(move || relay(client, node));
-        }
-    });
-    // Every retry is lost too, so waiting between them would only slow the test down.
-    let limits = Limits { backoff_max: Duration::from_millis(50), ..Limits::default() };
-    Client::with_limits(&format!("http://{own}"), limits).unwrap()
+    proxy(ledger, move |request| match (request.starts_with(prefix.as_bytes()), is_delivered) {
+        (false, _) => Fate::Answered,
+        (true, true) => Fate::AnswerLost,
+        (true, false) => Fate::Lost,
+    })
 }
 
 #[test]

@@ -10,6 +10,8 @@ mod interbank;
 mod limits;
 mod lost_answers;
 mod movements;
+mod node_requests;
+mod order_numbers;
 mod payments;
 mod rig;
 mod rotation;

@@ -12,7 +12,7 @@ use kanjo_proof::TrustPolicy;
 use kanjo_types::policy::Fee;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, Amount, PublicKey, UserId, WalletId};
-use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry};
+use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry, Settings};
 use kanjo_wallets::rotation::{self, Options};
 use kanjo_wallets::setup::{self, FIRST_CLIENT, FIRST_SCOPES, RANDOM_PASSPHRASE_COST};
 use kanjo_wallets::webhooks::{Webhook, WebhookSettings};
@@ -71,7 +71,7 @@ impl Manager {
         let passphrase = setup::create_passphrase(&directory.path().join(PASSPHRASE_FILE)).unwrap();
         let (chain, key) = (ledger.genesis.chain_id(), new_key(&passphrase));
         KeyStore::new(directory.path()).save(&key).unwrap();
-        directory.create(&ledger.genesis, key_entry(key.public())).unwrap();
+        directory.create(&ledger.genesis, &Settings::new(key_entry(key.public()))).unwrap();
         let registration = setup::registration(chain, Access::Single(key.public()), "manager");
         ledger.submit(&ledger.operator, registration);
         let admin_key = add_credential(directory.path(), FIRST_CLIENT, &FIRST_SCOPES).unwrap();

@@ -6,12 +6,14 @@ mod app;
 mod bodies;
 mod ledger;
 mod manager;
+mod proxy;
 mod receiver;
 
 pub use app::{App, Recorder, Reply, assert_includes, each, parse};
 pub use bodies::{exchange, funding, invoice, monthly, now_ms, split, sweep, with, yen};
 pub use ledger::{Ledger, User, action, reason, reversible};
 pub use manager::Manager;
+pub use proxy::{Fate, proxy};
 pub use receiver::receiver;
 
 use std::time::{Duration, Instant};
