@@ -88,14 +88,19 @@ for user in get("/v1/users")["users"]:
     get("/v1/payments", external_id="order-1", namespace=user["id"])
 for movement in get("/v1/movements")["movements"]:
     get("/v1/movements/{id}", id=movement["id"])
+    get("/v1/transaction-movements", at=f"{movement['height']}-0")
+for row in get("/v1/records/{table}", table="schedules", of="GBP")["records"]:
+    get("/v1/schedules", ids=row["record"]["id"])
 for hold in get("/v1/holds")["holds"]:
     get("/v1/holds/{id}", id=hold["id"])
 for row in get("/v1/records/{table}", table="payment_requests", of="GBP")["records"]:
     get("/v1/payment-requests/{id}", id=row["record"]["id"])
 for wallet, token in itertools.product(get("/v1/wallets")["wallets"], ["GBP", "JPY"]):
     get_each("/wallets/{id}", id=wallet["id"], token=token)
+    get("/v1/wallet-owners", wallets=wallet["id"])
 get_each("/wallets/{id}/statement", id=wallet["id"], token="JPY", format="csv")
 get("/v1/events", limit=1000)
+get("/v1/events", limit=1000, objects="true")
 for event in get("/v1/events", limit=1000, summary="true")["events"]:
     id = event["transaction_id"]
     for pattern in ["/transactions/{id}", "/payments/{id}", "/reversals/{id}"]:

@@ -27,6 +27,10 @@ RULES = [
     ("get_trial_balance", "date|time_zone"),
     # A period has at most 3,660 days, a rate 32 bits, and either wallets or a category are named.
     ("list_accruals", "from|to|rate_ppm|wallets"),
+    # Each id in a list has a checksum.
+    ("get_schedules|get_wallet_owners", "ids|wallets"),
+    # A height has 64 bits and a position 32.
+    ("get_transaction_movements", "at"),
     # The form of a key depends on its table, and only some tables are listed.
     ("get_record|list_record.*|prove_record|prove_ranges", "table|key|of|id"),
     # The namespace has a default only for a credential with one user.

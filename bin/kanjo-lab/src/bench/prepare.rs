@@ -115,7 +115,7 @@ pub fn received(bench: &Workload, client: &Client) -> CliResult<u128> {
     let count = usize::try_from(bench.config.receivers).map_err(|e| CliError::new("bench", e))?;
     let held = on_all_cores(count, |position| {
         let view = client.wallet(bench.receiver(position as u64))?;
-        Ok(view.balances.iter().fold(0u128, |sum, held| sum.saturating_add(held.balance.0)))
+        Ok(view.balances.iter().fold(0u128, |sum, held| sum.saturating_add(held.balance.gain())))
     })?;
     Ok(held.into_iter().fold(0u128, u128::saturating_add))
 }

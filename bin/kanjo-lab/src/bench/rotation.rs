@@ -1,7 +1,7 @@
 //! `kanjo bench rotation`: the rotation of a Wallets Manager's key, while its customers pay.
 
 use super::apps::deployment::{Deployment, Topology};
-use super::apps::manager::{self, TestManager, payment_requests};
+use super::apps::manager::{self, TestManager};
 use super::{count, finish};
 use crate::report::Section;
 use clap::Args;
@@ -19,7 +19,6 @@ const CLIENTS: usize = 64;
 const CREATED_AT_ONCE: usize = 10_000;
 /// The customers who pay, their money, and the payments that are sent at once.
 const PAYERS: usize = 100;
-const BALANCE: usize = 1_000_000_000;
 const PAYMENTS_AT_ONCE: usize = 8;
 
 /// Options of `kanjo bench rotation`.
@@ -45,15 +44,15 @@ pub fn run(ctx: &Context, args: &RotationArgs) -> CliResult {
         bar.inc(CREATED_AT_ONCE as u64);
     }
     bar.finish_and_clear();
-    manager.top_up(payers, BALANCE)?;
+    manager.top_up(0..payers)?;
     let flag = if args.compromised { " --compromised" } else { "" };
     let rotate = manager::command(&ledger, &format!("rotate-key --new-key successor{flag}"));
     let start = Instant::now();
     let mut latency_us = histogram()?;
     let (report, elapsed) = std::thread::scope(|scope| {
         let rotation = scope.spawn(move || manager::output(rotate).map(|it| (it, start.elapsed())));
-        for first in (0..).step_by(PAYMENTS_AT_ONCE).take_while(|_| !rotation.is_finished()) {
-            let payments = payment_requests(payers, first..first + PAYMENTS_AT_ONCE)?;
+        while !rotation.is_finished() {
+            let payments = manager.orders(payers, PAYMENTS_AT_ONCE)?;
             latency_us += manager.pay(payments)?.latency_us;
         }
         rotation.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -200,7 +200,7 @@ impl Bench {
     fn check_balances(&self, financial: &Client) -> CliResult {
         for (customer, expected) in self.customers.iter().zip(&self.balances) {
             let wallet = customer.zones.zone_wallet(customer.user);
-            let held = financial.wallet(wallet)?.balances.first().map(|it| it.balance.0);
+            let held = financial.wallet(wallet)?.balances.first().map(|it| it.balance.gain());
             if held != Some(*expected) {
                 return Err(failed(format!(
                     "wallet {wallet} holds {held:?} instead of {expected}"

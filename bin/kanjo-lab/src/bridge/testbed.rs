@@ -121,7 +121,7 @@ impl Ledger {
 
     pub(super) fn balance(&self, token: TokenId) -> CliResult<u128> {
         let balances = self.client.wallet(self.wallet)?.balances;
-        Ok(balances.iter().find(|it| it.token == token).map_or(0, |it| it.balance.0))
+        Ok(balances.iter().find(|it| it.token == token).map_or(0, |it| it.balance.gain()))
     }
 }
 

@@ -41,10 +41,10 @@ fn column(list: &Value, field: &str) -> Value {
 #[test]
 fn single_payments_reach_a_cluster_through_its_gateway() {
     let dir = tempfile::tempdir().expect("a directory");
-    let args = ["apps", "--nodes", "2", "--accounts", "50", "--payments", "40", "--clients", "8"];
-    let json = bench(dir.path(), &args);
+    let args = "apps --nodes 2 --accounts 50 --payments 40 --clients 8 --customers 60";
+    let json = bench(dir.path(), &args.split(' ').collect::<Vec<_>>());
     assert_eq!(json["addresses"], 8, "{json:#}");
-    assert_eq!(column(&json["loads"], "payments"), json!([40, 40, 4, 1, 40, 10, 40]));
+    assert_eq!(column(&json["loads"], "payments"), json!([40, 40, 4, 1, 40, 40, 40, 40, 40]));
     let members = ["node-1", "node-2"];
     let all = [&members[..], &["gateway-1"], &members, &["Wallets Manager", "load generator"]];
     assert_eq!(column(&json["loads"][5]["processes"], "name"), json!(all.concat()));

@@ -17,7 +17,7 @@ use kanjo_cli_kit::credentials::{Files, server_dirs};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
 use kanjo_cli_kit::home::check_name;
-use kanjo_cli_kit::output::text::{bold, dim};
+use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
@@ -25,10 +25,12 @@ use kanjo_client::Optional as _;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_custody::{parse_limit, pkcs11};
 use kanjo_types::signature::KeyKind;
-use kanjo_types::{Access, Genesis, Operation, UserId, WalletId};
-use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry};
+use kanjo_types::{Access, Genesis, Operation, PublicKey, UserId, WalletId};
+use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry, Settings};
+use kanjo_wallets::rebuild::{Ancestry, RebuildError};
 use kanjo_wallets::setup::{self, FIRST_CLIENT, FIRST_SCOPES, RANDOM_PASSPHRASE_COST};
 use serde_json::json;
+use std::iter::once;
 use std::path::{Path, PathBuf};
 
 /// The file with the manager's credential for the nodes, in its directory.
@@ -93,8 +95,9 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     let chain = genesis.chain_id();
     let local_node = args.ledger.as_deref().filter(|it| AuthDir::of(it).local_api().exists());
     let mut session = ctx.session_of(ctx.admin_client(local_node)?, Some(chain))?;
-    if !directory.exists() {
-        create(ctx, &directory, &genesis, args)?;
+    let is_new = !directory.exists();
+    if is_new {
+        create(ctx, &session, &directory, &genesis, args)?;
     } else if directory.genesis()?.chain_id() != chain {
         let message = format!("{} belongs to another ledger", directory.path().display());
         return Err(CliError::new("wrong_chain", message).hint("choose another --data"));
@@ -121,6 +124,10 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
             say!("Have an operator sign and submit it. Then repeat this command without --draft.");
         });
     }
+    if is_new && is_registered {
+        name_manager(ctx, &mut session, &args.name, user)?;
+    }
+    ctx.home.add_manager(chain, treasury, directory.path())?;
     if own.is_empty() {
         add_api_key(own, FIRST_CLIENT, &FIRST_SCOPES, &key_file)?;
     }
@@ -145,7 +152,13 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
 }
 
 /// Creates the directory with its key.
-fn create(ctx: &Context, directory: &Directory, genesis: &Genesis, args: &InitArgs) -> CliResult {
+fn create(
+    ctx: &Context,
+    session: &Session,
+    directory: &Directory,
+    genesis: &Genesis,
+    args: &InitArgs,
+) -> CliResult {
     let path = directory.path();
     let passphrase_file = args.new_passphrase_file.as_deref();
     let passphrase_file = passphrase_file.map(|it| relative_to(directory, it)).transpose()?;
@@ -164,20 +177,45 @@ fn create(ctx: &Context, directory: &Directory, genesis: &Genesis, args: &InitAr
     }
     private_dir(path)?;
     let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
-    let public_key = if let Some(uri) = &uri {
-        ctx.public_key(uri)?
-    } else if let Some(key) = left.filter(|_| args.key.is_none()) {
-        key.public()
-    } else {
-        let key = match &args.key {
-            Some(given) => ctx.key(given)?.renamed(KEY_NAME)?,
-            None => generate_key(ctx, args.new_passphrase_file.as_deref())?,
-        };
-        require_encrypted(&key)?;
-        KeyStore::new(path).save(&key)?;
-        key.public()
+    let (public_key, new_file) = match (&uri, &args.key, left) {
+        (Some(uri), ..) => (ctx.public_key(uri)?, None),
+        (None, None, Some(left)) => (left.public(), None),
+        (None, given, _) => {
+            let key = match given {
+                Some(given) => ctx.key(given)?,
+                None => generate_key(ctx, args.new_passphrase_file.as_deref())?,
+            };
+            require_encrypted(&key)?;
+            (key.public(), Some(key))
+        }
     };
-    Ok(directory.create(genesis, KeyEntry { public_key, pkcs11: uri, passphrase_file })?)
+    let mut settings = Settings::new(KeyEntry { public_key, pkcs11: uri, passphrase_file });
+    if args.key.is_some() {
+        settings = ancestry(session, public_key)?.with(settings);
+    }
+    if let Some(key) = new_file {
+        KeyStore::new(path).save(&key.renamed(&settings.key_name(public_key))?)?;
+    }
+    Ok(directory.create(genesis, &settings)?)
+}
+
+/// Reads what the rotations have left behind that led to `key`.
+fn ancestry(session: &Session, key: PublicKey) -> CliResult<Ancestry> {
+    let found = Ancestry::read(&session.client, session.status.chain, key);
+    let found = found.map_err(|error| match error {
+        RebuildError::Ledger(error) => error.into(),
+        RebuildError::Ambiguous(..) | RebuildError::NoFirstKey(_) => {
+            CliError::new("cannot_rebuild", error)
+                .hint("restore the manager's directory from a copy, or ask an archive node")
+        }
+    })?;
+    if found.abandoned() > 0 {
+        note(&format!(
+            "warning: this key cannot sign for {} of the manager's users, who stay abandoned",
+            found.abandoned()
+        ));
+    }
+    Ok(found)
 }
 
 fn generate_key(ctx: &Context, passphrase_file: Option<&Path>) -> CliResult<KeyFile> {
@@ -204,10 +242,6 @@ fn register(
     let (chain, name) = (session.status.chain, &args.name);
     let user = UserId::derive(chain, &access, 0);
     let treasury = WalletId::derive(chain, user, 0);
-    if let Some(other) = session.book.users.get(name).filter(|other| **other != user) {
-        let message = format!("'{name}' is the local name of another user, {other}");
-        return Err(CliError::new("name_taken", message).hint("repeat this with --name NAME"));
-    }
     let mut operations = setup::registration(chain, access, name);
     for (token, amount) in &args.fund {
         let token = session.token(token)?;
@@ -217,11 +251,22 @@ fn register(
     let sign = SignArgs { draft: args.draft.clone(), ..SignArgs::default() };
     let operator = pick_signer(ctx, session, &operators(session)?, None, &sign)?;
     // The names come first, because a repeat does not get here once the user exists.
+    name_manager(ctx, session, name, user)?;
+    send_cosigned(ctx, session, &[operator], operations, &sign)
+}
+
+/// Gives the manager's user and its treasury their local name.
+fn name_manager(ctx: &Context, session: &mut Session, name: &str, user: UserId) -> CliResult {
+    if let Some(other) = session.book.users.get(name).filter(|other| **other != user) {
+        let message = format!("'{name}' is the local name of another user, {other}");
+        return Err(CliError::new("name_taken", message).hint("repeat this with --name NAME"));
+    }
+    let treasury = WalletId::derive(session.status.chain, user, 0);
     session.book = ctx.home.update_book(session.status.chain, |book| {
         book.add_account(name, user, Some(treasury));
         book.treasury.get_or_insert(treasury);
     })?;
-    send_cosigned(ctx, session, &[operator], operations, &sign)
+    Ok(())
 }
 
 fn add_api_key(mut files: Files, name: &str, scopes: &[Scope], out: &Path) -> CliResult {
@@ -259,5 +304,11 @@ fn enroll(directory: &Directory, ledger: &Path, args: &InitArgs, is_attached: bo
     if nodes.is_empty() {
         return Ok(());
     }
-    add_api_key(nodes, &args.name, &[Scope::Submit, Scope::ReadAll], &key_file)
+    // Another process of this manager, or a directory that was lost, may have the plain name.
+    let is_free = |name: &String| {
+        !nodes.files.iter().flat_map(|(_, file)| file.all()).any(|it| it.name == *name)
+    };
+    let numbered = (2..=u16::MAX).map(|number| format!("{}@{number}", args.name));
+    let name = once(args.name.clone()).chain(numbered).find(is_free).unwrap_or_default();
+    add_api_key(nodes, &name, &[Scope::Submit, Scope::ReadAll], &key_file)
 }

@@ -232,7 +232,8 @@ impl Rig {
         let held = |account| core.balance(account).unwrap().balance.parse().unwrap();
         let token = node.token_by_symbol("DJPY").unwrap().unwrap();
         let wallet = self.client("aiko").status().unwrap().companies[0].accounts[0].wallet;
-        let tokens = node.wallet(wallet).unwrap().balances.first().map_or(0, |it| it.balance.0);
+        let tokens =
+            node.wallet(wallet).unwrap().balances.first().map_or(0, |it| it.balance.gain());
         [
             held(ACCOUNT),
             held("control"),

@@ -438,7 +438,7 @@ impl Ledger {
             let looked_at = self.wallets.contains(wallet) || thoroughly || rng.below(20) == 0;
             if looked_at {
                 let view = client.wallet(*wallet).expect("a wallet");
-                let found = view.balances.first().map_or(0, |balance| balance.balance.0);
+                let found = view.balances.first().map_or(0, |balance| balance.balance.gain());
                 assert_eq!(found, *held, "balance of {wallet}");
             }
         }

@@ -5,7 +5,7 @@ use crate::error::{CliError, CliResult};
 use crate::secrets::Secrets;
 use clap::Args;
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, LocalApi};
-use kanjo_client::{Client, Limits};
+use kanjo_client::{Client, Limits, ServiceClient};
 use kanjo_types::ChainId;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -153,4 +153,14 @@ pub fn admin_client(data: &Path) -> CliResult<Client> {
     let dir = AuthDir::of(data);
     let local = LocalApi::read(&dir)?;
     Ok(Client::with_auth(&local.url, Limits::default(), &local.auth(&dir.admin_key())?)?)
+}
+
+/// Returns a client that may monitor the service which runs in `data` on this machine.
+///
+/// # Errors
+/// Fails if no service has run there, or its files are unreadable.
+pub fn local_service(data: &Path) -> CliResult<ServiceClient> {
+    let dir = AuthDir::of(data);
+    let local = LocalApi::read(&dir)?;
+    Ok(ServiceClient::new(&local.url, Limits::default(), &local.auth(&dir.admin_key())?)?)
 }

@@ -15,8 +15,9 @@ use kanjo_client::{Client, ClientAuth, Cosigning, Limits};
 use kanjo_custody::KeySource;
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_types::signature::SecretKey;
-use kanjo_types::{ChainId, PublicKey, TokenId};
+use kanjo_types::{ChainId, PublicKey, TokenId, WalletId};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -57,6 +58,8 @@ pub struct Session {
     pub status: Status,
     /// Local names of users and wallets.
     pub book: AddressBook,
+    /// The directories of the Wallets Managers that were set up from here, by treasury.
+    pub managers: BTreeMap<WalletId, PathBuf>,
     /// The source of everything that determines what is signed.
     pub proven: ProvenRecords,
 }
@@ -239,8 +242,9 @@ impl Context {
                 .hint("correct the address: kanjo --node URL zone connect NAME"));
         }
         let book = self.home.book(status.chain)?;
-        let proven = ProvenRecords::online(&self.home, status.chain, client.clone())?;
-        Ok(Session { client, status, book, proven })
+        let proven = ProvenRecords::online(&self.home, &status, client.clone())?;
+        let managers = self.home.managers(status.chain)?;
+        Ok(Session { client, status, book, managers, proven })
     }
 
     /// Prints the command's result: `json` with `--json`, and otherwise whatever `human` prints.

@@ -12,6 +12,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+/// The directory, in a node's, of the Wallets Manager that runs with it.
+pub const MANAGER_DIRECTORY: &str = "wallets";
+
 /// Credentials files, read under a lock that keeps concurrent commands from losing each other's
 /// changes.
 pub struct Files {

@@ -145,6 +145,41 @@ impl Home {
         load_or_default(&self.pins_path(chain), "remove the file; tokens are then verified again")
     }
 
+    /// Loads the tokens that were pinned on a ledger's present timeline. After a restore, the
+    /// number of a lost token can be that of another, so it drops the earlier pins.
+    pub fn token_pins_on(&self, chain: ChainId, timeline: u64) -> CliResult<TokenPins> {
+        let path = self.pins_path(chain).with_extension("timeline");
+        if load_or_default::<u64>(&path, "remove the file")? == timeline {
+            return self.token_pins(chain);
+        }
+        let none = TokenPins::new();
+        // A read-only home is usable: the tokens are then verified on every run.
+        let _ = self.save_token_pins(chain, &none).and_then(|()| save_atomically(&path, &timeline));
+        Ok(none)
+    }
+
+    fn managers_path(&self, chain: ChainId) -> PathBuf {
+        self.directory.join("ledgers").join(format!("{chain}.managers.json"))
+    }
+
+    /// Loads the directories of the Wallets Managers that were set up from here, by treasury.
+    pub fn managers(&self, chain: ChainId) -> CliResult<BTreeMap<WalletId, PathBuf>> {
+        let hint = "remove the file, and repeat 'kanjo wallets-manager init' for each manager";
+        load_or_default(&self.managers_path(chain), hint)
+    }
+
+    /// Records the directory of the Wallets Manager with this treasury.
+    pub fn add_manager(&self, chain: ChainId, treasury: WalletId, data: &Path) -> CliResult {
+        let data = std::path::absolute(data).map_err(|error| CliError::file(data, error))?;
+        if self.managers(chain)?.get(&treasury) == Some(&data) {
+            return Ok(());
+        }
+        let _lock = self.lock()?;
+        let mut all = self.managers(chain)?;
+        all.insert(treasury, data);
+        save_atomically(&self.managers_path(chain), &all)
+    }
+
     /// Saves a ledger's pinned tokens.
     pub fn save_token_pins(&self, chain: ChainId, pins: &TokenPins) -> CliResult {
         save_atomically(&self.pins_path(chain), pins)

@@ -10,6 +10,7 @@ use kanjo_types::policy::{
     Amendments, ClassLimits, ClawbackPolicy, ContractFeePolicy, Fee, Policy, ReversalRule,
 };
 use kanjo_types::{Amount, WalletId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Options that set a token's policy.
@@ -271,10 +272,24 @@ impl PolicyArgs {
         let treasury = match self.fee_treasury.as_deref() {
             Some("none") => None,
             Some(wallet) => Some(session.book.wallet(wallet)?),
-            None => base.map_or(session.book.treasury, |base| base.treasury),
+            None => base.map_or_else(|| only_treasury(session), |base| Ok(base.treasury))?,
         };
         Ok(Some(Fee { flat, basis_points, receiver, contracts, treasury }))
     }
+}
+
+/// Returns the treasury that a new fee exempts by default: that of the only Wallets Manager.
+fn only_treasury(session: &Session) -> CliResult<Option<WalletId>> {
+    let all = BTreeSet::from_iter(session.managers.keys().copied().chain(session.book.treasury));
+    if all.len() < 2 {
+        return Ok(all.first().copied());
+    }
+    let names = Vec::from_iter(all.iter().map(|it| session.wallet_label(*it))).join(", ");
+    let message = format!(
+        "a fee can exempt the top-ups and withdrawals of one Wallets Manager, but there are {names}"
+    );
+    Err(CliError::usage(message)
+        .hint("choose one with --fee-treasury NAME, or --fee-treasury none"))
 }
 
 /// A part of a policy that can be removed.

@@ -10,12 +10,13 @@
 //!
 //! # Invariants
 //! - A token's symbol and decimals never change, so they are pinned in the home directory after
-//!   their first verification, and a pin is never replaced.
+//!   their first verification. Only a restore of the ledger ends a pin.
 //! - A proof counts only for the row that was asked for.
 
 use crate::error::{CliError, CliResult};
 use crate::home::{Denomination, Home, TokenPins};
 use crate::output::text::note;
+use kanjo_api::Status;
 use kanjo_client::Optional as _;
 use kanjo_client::{Client, ClientError, DraftProofs, Prover};
 use kanjo_proof::{Fact, ProofError, ProofFile, Statement, Subject, TrustPolicy};
@@ -45,8 +46,9 @@ pub struct ProvenRecords {
 
 impl ProvenRecords {
     /// Fetches proofs through `client`, and keeps pins in `home`.
-    pub fn online(home: &Home, chain: ChainId, client: Client) -> CliResult<Self> {
-        let pins = RefCell::new(home.token_pins(chain)?);
+    pub fn online(home: &Home, status: &Status, client: Client) -> CliResult<Self> {
+        let chain = status.chain;
+        let pins = RefCell::new(home.token_pins_on(chain, status.timeline)?);
         Ok(Self { home: Some(home.clone()), pins, ..Self::new(chain, Some(client)) })
     }
 
@@ -119,7 +121,15 @@ impl ProvenRecords {
     /// Returns the symbol and decimals of a token: from its pin, the genesis or a proof.
     pub fn denomination(&self, token: TokenId) -> CliResult<Denomination> {
         if let Some(pinned) = self.pins.borrow().get(&token) {
-            return Ok(pinned.clone());
+            // A signer who is offline does not hear of a restore.
+            return match self.proofs.borrow().get(&(Table::Tokens, RowKey::token(token))) {
+                Some((Record::Token(it), _))
+                    if (&it.symbol, it.decimals) != (&pinned.symbol, pinned.decimals) =>
+                {
+                    Err(changed_token(self.chain, token, pinned, it))
+                }
+                _ => Ok(pinned.clone()),
+            };
         }
         let mut founding = (1..).map(TokenId).zip(&self.genesis()?.tokens);
         let found = match founding.find(|(id, _)| *id == token) {
@@ -258,6 +268,21 @@ pub fn policy() -> CliResult<TrustPolicy> {
 pub fn untrusted(reason: impl std::fmt::Display) -> CliError {
     CliError::new("invalid_proof", format!("the data cannot be trusted: {reason}"))
         .hint("the node, a proxy in front of it or the draft file may have been tampered with")
+}
+
+fn changed_token(
+    chain: ChainId,
+    token: TokenId,
+    pinned: &Denomination,
+    proven: &TokenRecord,
+) -> CliError {
+    let message = format!(
+        "token {token} was {} with {} decimals, but a proof shows {} with {}",
+        pinned.symbol, pinned.decimals, proven.symbol, proven.decimals
+    );
+    CliError::new("token_changed", message).hint(format!(
+        "if the ledger was restored, remove ledgers/{chain}.tokens.json from the home directory"
+    ))
 }
 
 fn missing_proof(what: &str) -> CliError {

@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use kanjo_auth::AuthDir;
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::credentials::MANAGER_DIRECTORY;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::text::{bold, dim, utc};
 use kanjo_cli_kit::say;
@@ -72,13 +73,29 @@ fn init(ctx: &Context, data: &Path, hosts: &[String], ca: Option<&Path>, days: u
     // A mistyped directory must not get an authority of its own.
     kanjo_cli_kit::credentials::server_dirs(ca.unwrap_or(data))?;
     let dir = AuthDir::create(data)?;
-    Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?.issue(&dir, hosts, days)?;
+    let authority = Authority::open(&AuthDir::create(ca.unwrap_or(data))?)?;
+    authority.issue(&dir, hosts, days)?;
+    // The Wallets Manager that runs with the node is reached under the same names. One that has a
+    // certificate from another authority keeps it.
+    let manager = AuthDir::of(&data.join(MANAGER_DIRECTORY));
+    let is_ours = std::fs::read(manager.ca()).ok() == std::fs::read(dir.ca()).ok();
+    let manager = (is_ours && manager.certificate().exists()).then_some(manager);
+    if let Some(manager) = &manager {
+        authority.issue(manager, hosts, days)?;
+    }
+    let manager_certificate = manager.map(|it| it.certificate());
     let certificate = dir.certificate();
     let ca = dir.ca();
     let (_, expires_ms) = pki::inspect(&certificate)?;
-    let json = json!({ "certificate": certificate, "ca": ca, "expires_ms": expires_ms });
+    let json = json!({
+        "certificate": certificate, "manager_certificate": manager_certificate, "ca": ca,
+        "expires_ms": expires_ms,
+    });
     ctx.output(&json, || {
         say!("Issued {}.", bold(&certificate.display().to_string()));
+        if let Some(file) = &manager_certificate {
+            say!("  also       {}, for the Wallets Manager", file.display());
+        }
         say!("  hosts      {}", [hosts, &["loopback".to_owned()]].concat().join(", "));
         say!("  expires    {}", utc(expires_ms));
         say!("  authority  {}", ca.display());

@@ -19,7 +19,7 @@ impl Balance {
     pub fn of(wallet: &WalletView, token: TokenId) -> Self {
         let found = wallet.balances.iter().find(|it| it.token == token);
         found.map_or_else(Self::default, |it| Self {
-            spendable: it.balance.0.cast_signed(),
+            spendable: it.balance.gain().cast_signed(),
             held: it.reserved.0.cast_signed(),
         })
     }

@@ -3,8 +3,9 @@
 
 use super::deployment::Deployment;
 use super::http::{Protocol, json_post};
-use super::manager::{TestManager, payment_requests};
+use super::manager::{self, TestManager};
 use super::payments::RandomPayments;
+use super::receiver::Receiver;
 use super::usage::{ProcessCost, ProcessUsage, Role, wait_until_idle};
 use clap::ValueEnum;
 use kanjo_api::SubmitOutcome;
@@ -22,7 +23,7 @@ pub const BATCH_SIZE: usize = 1_000;
 pub const BATCH_CONNECTIONS: usize = 4;
 /// The warm-up has this fraction of a load's payments, and at least one for each client.
 pub const WARM_UP_DIVISOR: usize = 10;
-/// Maximum number of the Wallets Manager's customers.
+/// Maximum number of the Wallets Manager's customers, except in [`Load::Customers`].
 const CUSTOMERS_MAX: usize = 1_000;
 
 /// A way to send payments.
@@ -41,14 +42,27 @@ pub enum Load {
     Rust,
     /// One payment per request to a Wallets Manager.
     Manager,
+    /// The same with a webhook, until its last event is delivered.
+    Webhook,
     /// 1,000 payments per request.
     Batch,
+    /// One payment per request to a Wallets Manager, among --customers.
+    Customers,
 }
 
 impl From<Load> for &str {
     fn from(load: Load) -> Self {
         load.name()
     }
+}
+
+/// The payers and payees, which the loads of one run share.
+pub struct Parties {
+    pub payments: RandomPayments,
+    /// Started by the first load that needs it.
+    pub manager: Option<TestManager>,
+    /// The number of customers in [`Load::Customers`].
+    pub customers: usize,
 }
 
 /// The rate and the latency of payments.
@@ -93,17 +107,18 @@ impl Load {
             Self::Lone => "lone",
             Self::Rust => "rust",
             Self::Manager => "manager",
+            Self::Webhook => "webhook",
             Self::Batch => "batch",
+            Self::Customers => "customers",
         }
     }
 
     /// Returns how many of `payments` this load sends, so that all take a similar time.
     pub fn share_of(self, payments: usize) -> usize {
         payments.div_ceil(match self {
-            Self::Http1 | Self::Http2 | Self::Rust | Self::Batch => 1,
-            Self::Manager => 4,
             Self::Reconnect => 10,
             Self::Lone => 100,
+            _ => 1,
         })
     }
 
@@ -111,7 +126,7 @@ impl Load {
     pub fn run(
         self,
         ledger: &Deployment,
-        payments: &mut RandomPayments,
+        Parties { payments, manager, customers }: &mut Parties,
         count: usize,
     ) -> CliResult<Measurement> {
         let clients = if self == Self::Lone { 1 } else { ledger.clients.len() };
@@ -138,17 +153,41 @@ impl Load {
                 let (requests, clients) = (sign()?.map(|it| batches(&it)), ledger.rust_clients()?);
                 self.measure(ledger, None, requests, |it| send_batches(&clients, &it))
             }
-            Self::Manager => {
-                let (customers, total) = (CUSTOMERS_MAX.min(count + 1), warm_up + count);
-                let [warm_up, measured] =
-                    [0..warm_up, warm_up..total].map(|it| payment_requests(customers, it));
-                let mut manager = TestManager::start(ledger)?;
-                manager.create(0..customers)?;
-                manager.top_up(customers, total)?;
-                let usage = manager.usage();
-                self.measure(ledger, Some(&usage), [warm_up?, measured?], |it| manager.pay(it))
+            Self::Manager | Self::Webhook | Self::Customers => {
+                let manager = match manager {
+                    Some(manager) => manager,
+                    None => manager.insert(TestManager::start(ledger)?),
+                };
+                let few = CUSTOMERS_MAX.min(count + 1);
+                let customers = if self == Self::Customers { *customers } else { few };
+                self.through_manager(ledger, manager, customers, [warm_up, count])
             }
         }
+    }
+
+    fn through_manager(
+        self,
+        ledger: &Deployment,
+        manager: &mut TestManager,
+        customers: usize,
+        counts: [usize; 2],
+    ) -> CliResult<Measurement> {
+        manager.open_accounts(customers)?;
+        let [warm_up, measured] = counts.map(|count| manager.orders(customers, count));
+        let receiver = (self == Self::Webhook).then(Receiver::start).transpose()?;
+        let webhook = |options: &str| {
+            manager::output(manager::command(ledger, &format!("webhook bench {options}"))).map(drop)
+        };
+        receiver.iter().try_for_each(|it| webhook(&format!("--url {}", it.url)))?;
+        let usage = manager.usage();
+        let measurement = self.measure(ledger, Some(&usage), [warm_up?, measured?], |posts| {
+            let mut outcome = manager.pay(posts)?;
+            if let Some(receiver) = &receiver {
+                outcome.elapsed += receiver.wait_for(outcome.payments)?;
+            }
+            Ok(outcome)
+        })?;
+        receiver.iter().try_for_each(|_| webhook("--remove")).map(|()| measurement)
     }
 
     /// Sends both sets of requests, and measures the second. `service` reads the usage of a

@@ -20,20 +20,34 @@ use std::process::Command;
 /// The benchmark's keys are public anyway.
 const PASSPHRASE: &str = "benchmark";
 
+/// The reference user's token: regulated dollars with a fee of 10 cents and 1 %.
+const DOLLAR: &str = "token create USD --name Dollar --decimals 2 --charter regulated \
+    --fee-flat 0.10 --fee-bp 100 --issuer manager --fee-to fees --fee-treasury none";
+/// Each customer's balance, which no run can spend.
+const BALANCE: &str = "100000000.00";
+/// The number of customers whose requests are prepared at once.
+const OPENED_AT_ONCE: usize = 20_000;
+
 /// A running manager that acts as the operator of a ledger, and the clients that call it.
 pub struct TestManager {
     process: Process,
     clients: HttpClients,
+    /// The number of customers that [`TestManager::open_accounts`] has funded.
+    funded: usize,
+    next_order: usize,
+}
+
+fn kanjo(ledger: &Deployment, line: &str) -> Command {
+    let mut command = Command::new(&ledger.kanjo);
+    command.current_dir(ledger.dir()).env("KANJO_PASSPHRASE", PASSPHRASE);
+    command.args(line.split(' ')).args(["--home", ".", "--json", "--api-key-file", "staff.key"]);
+    command.args(["--node", &ledger.urls.join(",")]).arg("--tls-ca").arg(ledger.ca());
+    command
 }
 
 /// Returns a `kanjo` command that works on the manager of `ledger`.
 pub fn command(ledger: &Deployment, line: &str) -> Command {
-    let mut command = Command::new(&ledger.kanjo);
-    command.current_dir(ledger.dir()).env("KANJO_PASSPHRASE", PASSPHRASE);
-    command.arg("wallets-manager").args(line.split(' '));
-    command.args(["--data", "manager", "--home", ".", "--json", "--api-key-file", "staff.key"]);
-    command.args(["--node", &ledger.urls.join(",")]).arg("--tls-ca").arg(ledger.ca());
-    command
+    kanjo(ledger, &format!("wallets-manager {line} --data manager"))
 }
 
 /// Runs a [`command`], and returns its output.
@@ -56,13 +70,15 @@ impl TestManager {
         std::fs::write(dir.join("bench-genesis.json"), json!(ledger.genesis).to_string())
             .map_err(|error| CliError::file(dir, error))?;
         output(command(ledger, "init --genesis bench-genesis.json --key operator"))?;
+        output(kanjo(ledger, "wallet create fees --user manager"))?;
+        output(kanjo(ledger, DOLLAR))?;
         ledger.secure(&dir.join("manager"), &[Scope::Submit, Scope::Fund])?;
         let serve = command(ledger, "serve --listen 127.0.0.1:0 --stop-with-stdin");
         let mut process = Process::spawn("Wallets Manager", serve, Some(&dir.join("log")))?;
         process.wait_ready(node::TIMEOUT)?;
         let url = [process.api()?.to_owned()];
         let clients = HttpClients::new(&ledger.clients, &url, &ledger.ca(), Protocol::Http1)?;
-        Ok(Self { process, clients })
+        Ok(Self { process, clients, funded: 0, next_order: 0 })
     }
 
     /// Returns a function that reads the CPU time that the manager has used so far.
@@ -81,27 +97,44 @@ impl TestManager {
         self.post("/v1/customers", customers.map(|it| json!({ "external_id": name(it) })))
     }
 
-    /// Gives money to the first `customers`.
-    pub fn top_up(&mut self, customers: usize, amount: usize) -> CliResult {
-        let top_up =
-            |it| json!({ "customer": name(it), "token": "JPY", "amount": amount.to_string() });
-        self.post("/v1/top-ups", (0..customers).map(top_up))
+    /// Gives money to the customers with these numbers.
+    pub fn top_up(&mut self, customers: Range<usize>) -> CliResult {
+        let top_up = |it| json!({ "customer": name(it), "token": "USD", "amount": BALANCE });
+        self.post("/v1/top-ups", customers.map(top_up))
     }
 
-    /// Sends requests that [`payment_requests`] has prepared.
+    /// Creates and funds customers until there are `count`.
+    pub fn open_accounts(&mut self, count: usize) -> CliResult {
+        while self.funded < count {
+            let customers = self.funded..count.min(self.funded + OPENED_AT_ONCE);
+            self.funded = customers.end;
+            self.create(customers.clone())?;
+            self.top_up(customers)?;
+        }
+        Ok(())
+    }
+
+    /// Prepares the next `count` payments, between random ones of the first `customers`.
+    pub fn orders(&mut self, customers: usize, count: usize) -> CliResult<Vec<Post>> {
+        let numbers = self.next_order..self.next_order + count;
+        self.next_order = numbers.end;
+        payment_requests(customers, numbers)
+    }
+
+    /// Sends requests that [`TestManager::orders`] has prepared.
     pub fn pay(&mut self, payments: Vec<Post>) -> CliResult<Outcome> {
         self.clients.post_all("/v1/payments", payments)
     }
 }
 
 /// Returns a random payment between the first `customers` for each of the order `numbers`.
-pub fn payment_requests(customers: usize, numbers: Range<usize>) -> CliResult<Vec<Post>> {
+fn payment_requests(customers: usize, numbers: Range<usize>) -> CliResult<Vec<Post>> {
     let mut rng = ChaCha8Rng::seed_from_u64(numbers.start as u64);
     let pairs = payments::pairs(&mut rng, customers, numbers.len());
     let request = |((from, to), number)| {
         let Order { idempotency_key, external_id } = Order::new(&mut rng, number);
         let body = json!({
-            "from": name(from), "to": name(to), "token": "JPY", "amount": "1",
+            "from": name(from), "to": name(to), "token": "USD", "amount": "12.50",
             "external_id": external_id,
         });
         json_post(&body, Some(&idempotency_key))

@@ -7,6 +7,7 @@ mod loads;
 pub mod manager;
 pub mod payments;
 mod postgresql;
+mod receiver;
 mod report;
 pub mod usage;
 
@@ -15,7 +16,7 @@ use clap::{Args, ValueEnum as _};
 use deployment::{Deployment, Topology};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::CliResult;
-use loads::Load;
+use loads::{Load, Parties};
 pub use loads::{batches, send_batches};
 use payments::RandomPayments;
 pub use payments::pairs;
@@ -30,6 +31,11 @@ pub struct AppsArgs {
     /// Number of accounts.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = count(2, 10_000_000))]
     accounts: usize,
+    /// Also measure a Wallets Manager with this many customers, such as a million. Creating them
+    /// takes some minutes.
+    #[arg(long, value_name = "N", value_parser = count(2, 10_000_000),
+        required_if_eq("loads", "customers"))]
+    customers: Option<usize>,
     /// Payments in each load. The slow loads get a fraction of them.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = count(1, 10_000_000))]
     payments: usize,
@@ -62,18 +68,20 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
     let gateways = args.gateways.unwrap_or(usize::from(nodes > 1));
     let ledger =
         Deployment::start(Topology { nodes, gateways, clients }, args.binaries.as_deref())?;
-    let mut payments = RandomPayments::create(&ledger.genesis, ledger.leader()?, accounts)?;
+    let payments = RandomPayments::create(&ledger.genesis, ledger.leader()?, accounts)?;
+    let mut parties = Parties { payments, manager: None, customers: args.customers.unwrap_or(0) };
     // One server is no counterpart of a cluster.
     let mut baseline = if nodes == 1 { Baseline::start(accounts)? } else { None };
     let mut chosen = Load::value_variants().to_vec();
     chosen.retain(|load| args.loads.is_empty() || args.loads.contains(load));
+    chosen.retain(|load| *load != Load::Customers || args.customers.is_some());
     let total: usize = chosen.iter().map(|load| load.share_of(args.payments)).sum();
     let bar = super::bar(ctx, "Payments", total as u64);
     let mut loads = Vec::new();
     for load in chosen {
         let count = load.share_of(args.payments);
         bar.set_message(load.name());
-        let mut measurement = load.run(&ledger, &mut payments, count)?;
+        let mut measurement = load.run(&ledger, &mut parties, count)?;
         if let Some(baseline) = &mut baseline {
             measurement.postgresql = baseline.run(load, clients, count)?;
         }
@@ -81,7 +89,7 @@ pub fn run(ctx: &Context, args: &AppsArgs) -> CliResult {
         bar.inc(count as u64);
     }
     bar.finish_and_clear();
-    payments.check(ledger.leader()?)?;
+    parties.payments.check(ledger.leader()?)?;
     baseline.iter().try_for_each(Baseline::check)?;
     let postgresql = baseline.as_ref().map(Baseline::name);
     let addresses = ledger.clients.iter().map(|it| it.address).collect::<BTreeSet<_>>().len();

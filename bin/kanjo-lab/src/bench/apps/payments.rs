@@ -132,7 +132,7 @@ impl RandomPayments {
     /// Checks that the first accounts hold what the payments signed so far must leave them.
     pub fn check(&self, client: &Client) -> CliResult {
         for Account { wallet, balance, .. } in self.accounts.iter().take(CHECKED_MAX) {
-            let held = client.wallet(*wallet)?.balances.first().map(|held| held.balance.0);
+            let held = client.wallet(*wallet)?.balances.first().map(|held| held.balance.gain());
             if held != Some(*balance) {
                 let message = format!("wallet {wallet} holds {held:?} instead of {balance}");
                 return Err(CliError::new("wrong_balance", message));

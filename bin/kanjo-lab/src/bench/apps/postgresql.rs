@@ -88,10 +88,12 @@ impl Baseline {
     /// Warms up, and measures `count` payments, if PostgreSQL has a counterpart of `load`.
     pub fn run(&mut self, load: Load, clients: usize, count: usize) -> CliResult<Option<Rate>> {
         let (connections, each) = match load {
-            Load::Http1 => (clients.min(CONNECTIONS_MAX), 1),
+            Load::Http1 | Load::Manager => (clients.min(CONNECTIONS_MAX), 1),
             Load::Lone => (1, 1),
             Load::Batch => (BATCH_CONNECTIONS, BATCH_SIZE),
-            Load::Http2 | Load::Reconnect | Load::Rust | Load::Manager => return Ok(None),
+            Load::Http2 | Load::Reconnect | Load::Rust | Load::Webhook | Load::Customers => {
+                return Ok(None);
+            }
         };
         let open = |_| {
             let session = self.connect()?;

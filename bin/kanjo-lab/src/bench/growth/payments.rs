@@ -94,7 +94,7 @@ impl Generator {
         for (number, change) in (1..=self.workload.config.accounts).zip(self.changes) {
             let wallet = self.workload.wallet(number)?;
             let expected = self.workload.balance(number).0.saturating_add_signed(change);
-            let held = client.wallet(wallet)?.balances.first().map(|held| held.balance.0);
+            let held = client.wallet(wallet)?.balances.first().map(|held| held.balance.gain());
             if held != Some(expected) {
                 let message = format!("wallet {wallet} holds {held:?} instead of {expected}");
                 return Err(CliError::new("wrong_balance", message));

@@ -428,7 +428,7 @@ impl Fixture {
         wallets.try_fold(0u128, |sum, wallet| {
             let view = self.client.wallet(wallet)?;
             let held = view.balances.iter().filter(|held| held.token == TOKEN);
-            Ok(held.fold(sum, |sum, held| sum.saturating_add(held.balance.0)))
+            Ok(held.fold(sum, |sum, held| sum.saturating_add(held.balance.gain())))
         })
     }
 }

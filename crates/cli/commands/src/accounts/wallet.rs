@@ -348,10 +348,9 @@ fn show(ctx: &Context, wallet: &str) -> CliResult {
         ])
         .indented(2);
         for held in &view.balances {
-            let debit = if balance::is_debit_normal(held) { held.overdraft } else { Amount::ZERO };
             table.row([
                 held.symbol.clone(),
-                balance::balance_text(held, SignedAmount::between(debit.0, held.balance.0)),
+                balance::balance_text(held, held.balance),
                 held.version.to_string(),
                 short(&held.state),
             ]);
@@ -380,7 +379,7 @@ fn balance_details(held: &BalanceView) -> Vec<String> {
     if held.overdraft != Amount::ZERO && !balance::is_debit_normal(held) {
         lines.push(format!("overdrawn by {}", money(held.overdraft)));
     }
-    if held.available != held.balance && !balance::is_debit_normal(held) {
+    if held.available.0 != held.balance.gain() && !balance::is_debit_normal(held) {
         lines.push(format!("{} available", money(held.available)));
     }
     lines.extend(balance::remarks(held));

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use kanjo_api::books::{TrialBalance, TrialBalanceQuery};
+use kanjo_api::books::{CategoryTotal, TrialBalance, TrialBalanceQuery};
 use kanjo_api::journal::AccountKind;
 use kanjo_api::{TokenRef, spreadsheet};
 use kanjo_cli_kit::context::Context;
@@ -13,14 +13,15 @@ use kanjo_client::Optional as _;
 use kanjo_types::books::CATEGORY_SEPARATOR;
 use kanjo_types::journal::Side;
 use kanjo_types::{Amount, Date, SignedAmount};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Options of `kanjo trial-balance`.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  kanjo trial-balance --token JPY\n  \
     kanjo trial-balance --token JPY --date 2026-03-31 --csv > march.csv\n\n\
-    With books, each category includes those below it. Without books, wallets are grouped by\n\
-    their labels, or those of their owners. The sums are the node's; see 'kanjo books verify'.")]
+    With books, each category includes those below it. Wallets that are not classified are grouped\n\
+    by their labels, or those of their owners. The sums are the node's; see 'kanjo books verify'.")]
 pub struct TrialBalanceArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -47,18 +48,48 @@ struct TreeRow<'a> {
     name: &'a str,
     /// Whether it is a category, and not an account that has none.
     is_category: bool,
+    /// The label of the wallets, if the row has only these of the category.
+    label: Option<&'a str>,
     normal_side: Side,
     /// The debit balances, the credit balances, and their difference on the normal side.
     amounts: [SignedAmount; 3],
 }
 
-/// Returns the categories, and then the accounts that have none.
+/// Returns the parts of a category that labels tell apart, such as card holders and merchants.
+fn label_rows<'a>(trial: &'a TrialBalance, of: &'a CategoryTotal) -> Vec<TreeRow<'a>> {
+    let mut sums = BTreeMap::<&str, (u128, u128)>::new();
+    for line in trial.lines.iter().filter(|it| it.category.as_ref() == Some(&of.category)) {
+        if let Some(label) = &line.label {
+            let (debit, credit) = sums.entry(label).or_default();
+            *debit = debit.saturating_add(line.debit.0);
+            *credit = credit.saturating_add(line.credit.0);
+        }
+    }
+    let row = |(label, (debit, credit))| {
+        let net = SignedAmount::between(debit, credit);
+        let balance = if of.normal_side == Side::Debit { net.negated() } else { net };
+        TreeRow {
+            name: &of.category,
+            is_category: true,
+            label: Some(label),
+            normal_side: of.normal_side,
+            amounts: [Amount(debit).into(), Amount(credit).into(), balance],
+        }
+    };
+    sums.into_iter().map(row).collect()
+}
+
+/// Returns the categories, each followed by its labels, and then the accounts that have none.
 fn tree(trial: &TrialBalance) -> impl Iterator<Item = TreeRow<'_>> {
-    let categories = trial.categories.iter().map(|it| TreeRow {
-        name: &it.category,
-        is_category: true,
-        normal_side: it.normal_side,
-        amounts: [it.debit.into(), it.credit.into(), it.balance],
+    let categories = trial.categories.iter().flat_map(|it| {
+        let whole = TreeRow {
+            name: &it.category,
+            is_category: true,
+            label: None,
+            normal_side: it.normal_side,
+            amounts: [it.debit.into(), it.credit.into(), it.balance],
+        };
+        [whole].into_iter().chain(label_rows(trial, it))
     });
     let others = trial.lines.iter().filter(|it| it.category.is_none()).map(|it| {
         let net = SignedAmount::between(it.debit.0, it.credit.0);
@@ -67,7 +98,7 @@ fn tree(trial: &TrialBalance) -> impl Iterator<Item = TreeRow<'_>> {
             _ => (Side::Credit, net),
         };
         let amounts = [it.debit.into(), it.credit.into(), balance];
-        TreeRow { name: it.account.name(), is_category: false, normal_side, amounts }
+        TreeRow { name: it.account.name(), is_category: false, label: None, normal_side, amounts }
     });
     categories.chain(others)
 }
@@ -85,7 +116,14 @@ pub(super) fn print_tree(trial: &TrialBalance, decimals: u8) {
     for row in tree(trial) {
         let name = indented(row.name);
         let is_ambiguous = row.is_category && SUMMARY_NAMES.contains(&name.trim_start());
-        let name = if is_ambiguous { format!("{name} (category)") } else { name };
+        let name = match row.label {
+            Some(label) => {
+                let indent = "  ".repeat(row.name.split(CATEGORY_SEPARATOR).count());
+                format!("{indent}of which {}", label.escape_debug())
+            }
+            None if is_ambiguous => format!("{name} (category)"),
+            None => name,
+        };
         table.row([name].into_iter().chain(row.amounts.map(digits)));
     }
     let totals = [trial.total_debit, trial.total_credit].map(|it| digits(it.into()));
@@ -113,11 +151,14 @@ fn print_lines(trial: &TrialBalance, decimals: u8) {
 
 fn to_csv(trial: &TrialBalance, decimals: u8) -> String {
     let rows = tree(trial).map(|row| {
-        let level = row.name.split(CATEGORY_SEPARATOR).count().to_string();
+        let level = row.name.split(CATEGORY_SEPARATOR).count() + usize::from(row.label.is_some());
         let [debit, credit, balance] = row.amounts.map(|it| it.to_decimal(decimals));
         let side = row.normal_side.name().to_owned();
-        let kind = if row.is_category { "category" } else { "account" }.to_owned();
-        [spreadsheet::escape(row.name), level, side, debit, credit, balance, kind]
+        let (name, kind) = match row.label {
+            Some(label) => (label, "label"),
+            None => (row.name, if row.is_category { "category" } else { "account" }),
+        };
+        [spreadsheet::escape(name), level.to_string(), side, debit, credit, balance, kind.into()]
     });
     spreadsheet::to_csv(
         ["category", "level", "normal_side", "debit", "credit", "balance", "kind"],

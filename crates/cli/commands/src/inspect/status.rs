@@ -4,7 +4,8 @@ use super::going_live;
 use clap::Args;
 use kanjo_api::Status;
 use kanjo_api::cluster::ClusterStatus;
-use kanjo_api::health::{ClockStatus, Problem};
+use kanjo_api::health::{ClockStatus, ManagerStatus, Problem};
+use kanjo_cli_kit::connect::local_service;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
@@ -38,6 +39,34 @@ struct Report<'a> {
     protocol_advice: Option<String>,
     /// Null unless the node is ready.
     warnings: Option<&'a [Problem]>,
+    /// The Wallets Managers that were set up from this home directory, and have run here.
+    managers: &'a [ManagerReport],
+}
+
+#[derive(Serialize)]
+struct ManagerReport {
+    name: String,
+    data: PathBuf,
+    problems: Vec<Problem>,
+}
+
+impl ManagerReport {
+    /// Asks the manager in `data`, unless it has never run there.
+    fn fetch(name: String, data: PathBuf) -> Option<Self> {
+        let unreachable =
+            |error| vec![Problem::new("unreachable", format!("It does not answer: {error}"))];
+        let status = local_service(&data).ok()?.get_json::<ManagerStatus>("/v1/status");
+        Some(Self { name, data, problems: status.map_or_else(unreachable, |it| it.problems) })
+    }
+
+    fn print(&self) {
+        say!();
+        say!("{} {}", bold("Wallets Manager"), self.name);
+        if self.problems.is_empty() {
+            say!("  {}", green("no problems"));
+        }
+        self.problems.iter().for_each(|it| say!("  - {}", it.message));
+    }
 }
 
 /// Runs `kanjo status`.
@@ -53,7 +82,13 @@ pub fn status(ctx: &Context) -> CliResult {
     let warnings = warnings.map(|it| it.unwrap_or_else(unchecked));
     // The status is most needed when the node is in trouble, so it does not depend on this.
     let cluster = client.cluster().ok();
+    let name = |treasury| book.wallet_name(treasury).map_or(treasury.to_string(), str::to_owned);
+    let managers = ctx.home.managers(status.chain)?.into_iter();
+    let managers =
+        managers.filter_map(|(treasury, data)| ManagerReport::fetch(name(treasury), data));
+    let managers = Vec::from_iter(managers);
     let report = Report {
+        managers: &managers,
         status: &status,
         protocol: cluster.as_ref().map(|it| it.protocol),
         protocol_advice: cluster.as_ref().and_then(protocol_advice),
@@ -61,6 +96,7 @@ pub fn status(ctx: &Context) -> CliResult {
     };
     ctx.output(&report, || {
         print_status(&client, &report);
+        managers.iter().for_each(ManagerReport::print);
         if let Some(warnings) = warnings.as_ref().filter(|it| !it.is_empty()) {
             say!();
             say!("{}", bold("Before going live"));

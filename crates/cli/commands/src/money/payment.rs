@@ -147,6 +147,10 @@ pub(super) fn status_text(payment: &PaymentView) -> String {
     status_words(payment.status) + &reason.unwrap_or_default()
 }
 
+fn kind_text(payment: &PaymentView) -> String {
+    payment.movement_kind.name().replace('_', " ")
+}
+
 /// Prints the label and the timeline of a payment or hold.
 pub(super) fn print_timeline(
     session: &Session,
@@ -184,6 +188,7 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         let labels = Labels::of(&session);
         say!("Payment {}", bold(&payment.id.to_string()));
         say!("  status   {}", status_text(&payment));
+        say!("  kind     {}", kind_text(&payment));
         let bank = |token: Option<TokenId>| {
             token.map(|it| format!(", at the bank of {}", labels.symbol(it))).unwrap_or_default()
         };
@@ -257,9 +262,10 @@ fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
             let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
             let money = labels.money(it.token, it.amount);
             let name = external_id(it.label.as_ref());
-            [utc(it.time_ms), status_text(it), from, to, money, name, it.id.to_string()]
+            let (kind, status) = (kind_text(it), status_text(it));
+            [utc(it.time_ms), kind, status, from, to, money, name, it.id.to_string()]
         });
-        let titles = ["time", "status", "from", "to", "amount", "external id", "id"];
+        let titles = ["time", "kind", "status", "from", "to", "amount", "external id", "id"];
         print_list(titles, rows.collect(), page.next_cursor.as_ref());
     })
 }

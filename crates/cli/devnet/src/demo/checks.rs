@@ -149,7 +149,7 @@ fn check_supply(
         let view = client.wallet(wallet)?;
         let of = |token: TokenId| {
             let found = view.balances.iter().find(|held| held.token == token);
-            found.map_or(0, |held| held.balance.0)
+            found.map_or(0, |held| held.balance.gain())
         };
         Ok(TOKENS.map(|token| of(token.id)))
     })?;

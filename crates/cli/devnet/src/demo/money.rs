@@ -141,7 +141,7 @@ fn balance_of(
 ) -> CliResult<u128> {
     let token = self::token(token)?;
     let view = client.wallet(person(scenario, position)?.wallet)?;
-    Ok(view.balances.iter().find(|one| one.token == token).map_or(0, |one| one.balance.0))
+    Ok(view.balances.iter().find(|one| one.token == token).map_or(0, |one| one.balance.gain()))
 }
 
 fn reversal(

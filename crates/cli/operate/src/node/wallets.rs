@@ -4,6 +4,7 @@
 use crate::web::browser_url;
 use clap::Args;
 use kanjo_cli_kit::context::Context;
+use kanjo_cli_kit::credentials::MANAGER_DIRECTORY;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::parse::parse_listen;
@@ -53,7 +54,7 @@ fn manager_command(passphrase_file: Option<&Path>) -> CliResult<Command> {
 
 /// Runs `command` for the manager of `ledger`, until it has reported its result.
 fn spawn(mut command: Command, ledger: &Path) -> CliResult<Process> {
-    command.arg("--ledger").arg(ledger).arg("--data").arg(ledger.join("wallets"));
+    command.arg("--ledger").arg(ledger).arg("--data").arg(ledger.join(MANAGER_DIRECTORY));
     let mut process = Process::spawn("the Wallets Manager", command, None)?;
     let started = process.wait_ready(START_TIMEOUT);
     let text = |name| process.announcement().get("error")?.get(name)?.as_str();
@@ -93,7 +94,7 @@ impl WalletsArgs {
         options: &[String],
         (api, web): (&str, &WebApp),
     ) -> CliResult<Wallets> {
-        let (data, passphrase_file) = (ledger.join("wallets"), ctx.passphrase_file());
+        let (data, passphrase_file) = (ledger.join(MANAGER_DIRECTORY), ctx.passphrase_file());
         let mut init = manager_command(passphrase_file)?;
         init.arg("init").arg("--home").arg(ctx.home.directory()).args(options);
         init.arg("--new-passphrase-file").arg(data.join("passphrase"));

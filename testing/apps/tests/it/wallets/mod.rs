@@ -8,6 +8,8 @@ mod app;
 mod bodies;
 mod commands;
 mod going_live;
+mod machine;
+mod operation;
 mod processes;
 #[path = "../../../../../crates/services/wallets/tests/it/rig/receiver.rs"]
 mod receiver;

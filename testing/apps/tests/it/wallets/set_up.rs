@@ -24,7 +24,7 @@ pub(super) fn dollars(amount: &str) -> Value {
 fn a_repeated_set_up_keeps_a_lower_quota_and_the_status_warns_of_the_managers_limits() {
     let (dev, app) = start();
     let limits = kanjo(&dev, "user quota manager")["quotas"]["limits"].take();
-    for quota in ["users", "attributes", "storage_bytes", "log_bytes"] {
+    for quota in ["users", "attributes", "schedules", "storage_bytes", "log_bytes"] {
         assert!(limits[quota].as_u64() > Some(1 << 39), "{quota} of {limits}");
     }
 
@@ -137,7 +137,7 @@ fn a_start_resumes_after_a_kill_during_the_set_up_or_a_request() {
     node.terminate();
 
     // The settings are the last file that a set-up writes before it registers the manager.
-    for name in ["wallets-manager.json", "audit", "api.key"] {
+    for name in ["wallets-manager.json", "audit", "api.key", "customers.cache"] {
         std::fs::rename(dir.join("bank/wallets").join(name), dir.join(name)).unwrap();
     }
     std::fs::remove_dir_all(dir.join("bank/wallets/auth")).unwrap();

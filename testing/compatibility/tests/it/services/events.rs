@@ -82,6 +82,10 @@ impl Webhook {
     ) {
         let recorded = fixture.records(&format!("recorded/{name}.events.json")).remove(0);
         let next_event = || self.next_event(&recorded["secrets"]);
+        if name == "manager" {
+            // The fixture's ledger is a copy, which starts as a restored one.
+            assert_eq!(next_event()["type"], "ledger.restored");
+        }
         assert_contains(&next_event(), &recorded["pending"], "the pending event");
         pay();
         assert_eq!(next_event()["external_id"], "order-new");
