@@ -186,7 +186,6 @@ export class Kanjo extends Reader {
     const { balances } = await this.wallet(wallet, { ...options, fromToken: unit.id });
     const {
       balance_minor: balance = 0n,
-      overdraft_minor: overdraft = 0n,
       reserved_minor: reserved = 0n,
       available_minor: available = 0n,
       booked_minor: booked = 0n,
@@ -194,7 +193,7 @@ export class Kanjo extends Reader {
       freezes = [],
     } = balances.find((it) => it.token === unit.id) ?? {};
     return {
-      balance: unit.units(balance - overdraft),
+      balance: unit.units(balance),
       reserved: unit.units(reserved),
       available: unit.units(available),
       booked: unit.units(booked),

@@ -2251,13 +2251,13 @@ export type BalanceView = {
   symbol: string;
   /** Decimal places of the token. */
   decimals: number;
-  /** Balance in the token's smallest unit. It can be spent subject to the floor and any freezes. */
-  balance_minor: Amount;
+  /** Balance in the token's smallest unit, negative if the wallet is overdrawn. It can be spent subject to the floor and any freezes. */
+  balance_minor: SignedAmount;
   /** Amount on hold; not included in the balance. */
   reserved_minor: Amount;
-  /** Amount by which the wallet is overdrawn. If this is positive, the balance is zero. */
+  /** Amount by which the wallet is overdrawn, which the balance includes. */
   overdraft_minor: Amount;
-  /** The booked balance, as on a statement: the balance and the amount on hold, less the overdraft. */
+  /** The booked balance, as on a statement: the balance and the amount on hold. */
   booked_minor: SignedAmount;
   /** Sum of the open claims that the wallet owes. */
   claims_minor: Amount;
@@ -2276,7 +2276,7 @@ export type BalanceView = {
   /** Hash of the wallet state. */
   state: Hash;
 };
-export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance_minor: Amount, reserved_minor: c.or(Amount, "0"), overdraft_minor: c.or(Amount, "0"), booked_minor: SignedAmount, claims_minor: c.or(Amount, "0"), available_minor: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), category: c.option(CategoryView), version: c.u64, state: Hash });
+export const BalanceView: c.Codec<BalanceView> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, balance_minor: SignedAmount, reserved_minor: c.or(Amount, "0"), overdraft_minor: c.or(Amount, "0"), booked_minor: SignedAmount, claims_minor: c.or(Amount, "0"), available_minor: c.or(Amount, "0"), frozen: c.option(Direction), freezes: c.list(FreezeView), terms: c.option(TermsView), category: c.option(CategoryView), version: c.u64, state: Hash });
 
 /** A wallet and its balances. */
 export type WalletView = {
@@ -2612,6 +2612,8 @@ export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKin
 export type PaymentView = {
   /** Payment id. */
   id: PaymentId;
+  /** Between banks, its id in the other bank's token. */
+  other_id: PaymentId | null;
   /** The present status. */
   status: PaymentStatus;
   /** The reason if the status is `failed`. */
@@ -2626,6 +2628,8 @@ export type PaymentView = {
   operation: number;
   /** The rule that made the payment. */
   kind: PostingKind;
+  /** Its kind as a movement, which tells a Wallets Manager's top-ups and withdrawals apart. */
+  movement_kind: string;
   /** Token id. */
   token: TokenId;
   /** Token symbol. */
@@ -2667,7 +2671,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, refundable_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, movement_kind: c.string, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, refundable_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -3219,6 +3223,104 @@ export type OrderUpdate = {
 };
 export const OrderUpdate: c.Codec<OrderUpdate> = c.struct({ id: OrderId, client: ClientId, status: OrderStatus, result: c.option(ResultCode), reference: c.string });
 
+/** Money that entered or left a wallet, or a failed attempt to move it. */
+export type MovementView = {
+  /** Its transaction and the number of its posting. */
+  id: PaymentId;
+  /** Between banks, its id in the other bank's token. */
+  other_id: PaymentId | null;
+  /** What it is. */
+  kind: string;
+  /** The rule that moved the money. */
+  posting_kind: PostingKind;
+  /** The author of its transaction or, for a scheduled payment, its payer. */
+  author: UserId;
+  /** Zero-based index of the operation. */
+  operation: number;
+  /** The present status. */
+  status: PaymentStatus;
+  /** The reason if the status is `failed`. */
+  failure: ResultCode | null;
+  /** Height of the block. */
+  height: number;
+  /** Time of the block, in milliseconds since 1970-01-01 UTC. */
+  time_ms: number;
+  /** Token id. */
+  token: TokenId;
+  /** The wallet that the money left; null if it came from no wallet, as in an issuance. */
+  from: WalletId | null;
+  /** The wallet that it entered; null if it went to no wallet, as in a redemption. */
+  to: WalletId | null;
+  /** The token of the payer's bank, if that is another one. */
+  payer_token: TokenId | null;
+  /** The token of the payee's bank, if that is another one. */
+  payee_token: TokenId | null;
+  /** The value date, if it names one. */
+  value_date: Date | null;
+  /** The amount, without the fee. */
+  amount_minor: Amount;
+  /** The fee that the payer paid on top, in its own token. */
+  fee_minor: Amount;
+  /** The sum of its refunds so far. */
+  refunded_minor: Amount;
+  /** The sum of its reversals so far, without what was reinstated. */
+  reversed_minor: Amount;
+  /** The part of that sum which the payee did not have, and has not paid since. */
+  unrecovered_minor: Amount;
+  /** The reference, or empty. */
+  reference: string;
+  /** The id of the hold, request, schedule, bundle or action behind it, or of the payment that it refunds or repays. */
+  item: string | null;
+  /** Its own or inherited label, if it has one that the client may read. */
+  label: PaymentLabel | null;
+  /** What has happened to it, oldest first. */
+  timeline: PaymentStep[];
+  /** False if blocks that the node could not read may hold the label or further steps. */
+  is_complete: boolean;
+};
+export const MovementView: c.Codec<MovementView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), kind: c.string, posting_kind: PostingKind, author: UserId, operation: c.u32, status: PaymentStatus, failure: c.option(ResultCode), height: c.u64, time_ms: c.u64, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool });
+
+/** A version of a schedule, with what only its first transaction says. */
+export type ScheduleView = {
+  /** The row of `schedules`. */
+  record: Record;
+  /** The transaction that created the schedule; null if its block is not available. */
+  transaction_id: TransactionId | null;
+  /** The schedule's label, if it has one that the client may read. */
+  label: PaymentLabel | null;
+};
+export const ScheduleView: c.Codec<ScheduleView> = c.struct({ record: Record, transaction_id: c.option(TransactionId), label: c.option(PaymentLabel) });
+
+/** A wallet with its owner. */
+export type WalletOwner = {
+  /** Wallet id. */
+  wallet: WalletId;
+  /** The user who owns the wallet. */
+  owner: UserSummary;
+  /** Whether the wallet is closed. */
+  closed: boolean;
+  /** The deposit tokens in which the wallet is paid, also by other banks. */
+  banks: TokenId[];
+};
+export const WalletOwner: c.Codec<WalletOwner> = c.struct({ wallet: WalletId, owner: UserSummary, closed: c.bool, banks: c.list(TokenId) });
+
+/** The objects of an event as its transaction left them, so that a consumer asks nothing further. One whose block is pruned is missing. */
+export type EventObjects = {
+  /** The movement that was made or declined. In the events of refunds and reversals, it is the original payment. */
+  payment: MovementView | null;
+  /** The refund, in `payment.refunded` and `refund.declined`. */
+  refund: MovementView | null;
+  /** The hold. With a `hold_change`, it is as it is now. */
+  hold: HoldView | null;
+  /** The request, without its payment. */
+  payment_request: PaymentRequestView | null;
+  /** The schedule. */
+  schedule: ScheduleView | null;
+  /** In `wallet.*` that wallet, and in `user.*` the user's first wallet, as they are now. */
+  account: WalletOwner | null;
+};
+export const EventObjects: c.Codec<EventObjects> = c.struct({ payment: c.option(MovementView), refund: c.option(MovementView), hold: c.option(HoldView), payment_request: c.option(PaymentRequestView), schedule: c.option(ScheduleView), account: c.option(WalletOwner) });
+
 /** One fact that a transaction established. Its type says which of the optional members it has. */
 export type Event = {
   /** `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery. */
@@ -3275,8 +3377,10 @@ export type Event = {
   entries: JournalEntry[];
   /** Whether the next event is of the same transaction. */
   continued: boolean;
+  /** What the event is about, if the client has asked for that in place of `entries`. */
+  objects: EventObjects | null;
 };
-export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), action: c.option(ActionId), freeze: c.option(EventFreeze), justification: c.option(Reason), close: c.option(EventClose), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool });
+export const Event: c.Codec<Event> = c.struct({ id: EventId, type: EventType, transaction_id: TransactionId, height: c.u64, time_ms: c.u64, author: UserId, idempotency_key: c.option(c.string), result: ResultCode, failed_operation: c.option(c.u32), external_id: c.option(c.string), namespace: c.option(UserId), wallets: c.or(c.list(WalletId), []), payment: c.option(EventPayment), movement: c.option(EventMovement), hold: c.option(EventHold), hold_change: c.option(EventHoldChange), payment_request: c.option(EventPaymentRequest), schedule: c.option(EventSchedule), wallet: c.option(EventWallet), user: c.option(UserId), action: c.option(ActionId), freeze: c.option(EventFreeze), justification: c.option(Reason), close: c.option(EventClose), order: c.option(OrderUpdate), entries: c.list(JournalEntry), continued: c.bool, objects: c.option(EventObjects) });
 
 /** A page of events, oldest first. */
 export type EventPage = {

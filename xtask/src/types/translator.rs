@@ -364,7 +364,8 @@ impl Scope<'_> {
             }
             (name @ ("u64" | "i64"), []) if is_wide => Type::Named(format!("wide_{name}")),
             (name, _) if codec.is_some() => bail!("the codec does not apply to `{name}`"),
-            ("String", []) => Type::Named("string".into()),
+            // A movement's kind is text, so that an SDK reads the kinds that a later node adds.
+            ("String" | "MovementKind", []) => Type::Named("string".into()),
             ("usize", []) => Type::Named("u64".into()),
             (name, []) if name == "bool" || INTEGERS.contains(&name) => Type::Named(name.into()),
             (name, []) => self.reference(name)?,

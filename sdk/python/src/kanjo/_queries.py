@@ -107,7 +107,7 @@ class Queries(ABC):
         for held in self._transport.read(t.WalletView, path, {"from_token": unit.id}).balances:
             if held.token == unit.id:
                 units = (
-                    held.balance_minor - held.overdraft_minor,
+                    held.balance_minor,
                     held.reserved_minor,
                     held.available_minor,
                     held.booked_minor,

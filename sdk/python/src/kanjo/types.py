@@ -3680,10 +3680,10 @@ class BalanceView:
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
-    balance_minor: Amount  # Balance in the token's smallest unit. It can be spent subject to the floor and any freezes.
+    balance_minor: SignedAmount  # Balance in the token's smallest unit, negative if the wallet is overdrawn. It can be spent subject to the floor and any freezes.
     reserved_minor: Amount = 0  # Amount on hold; not included in the balance.
-    overdraft_minor: Amount = 0  # Amount by which the wallet is overdrawn. If this is positive, the balance is zero.
-    booked_minor: SignedAmount  # The booked balance, as on a statement: the balance and the amount on hold, less the overdraft.
+    overdraft_minor: Amount = 0  # Amount by which the wallet is overdrawn, which the balance includes.
+    booked_minor: SignedAmount  # The booked balance, as on a statement: the balance and the amount on hold.
     claims_minor: Amount = 0  # Sum of the open claims that the wallet owes.
     available_minor: Amount = 0  # Maximum that the wallet could pay now, ignoring freezes and limits: the balance above the floor plus the remaining credit. Zero while the wallet owes claims.
     frozen: Direction | None = None  # Direction of the payments that active freezes of the wallet, its owner or the token block.
@@ -3886,6 +3886,7 @@ class PaymentStep:
 class PaymentView:
     "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. A payment between banks has an id in each bank's token. That in the payee's token, which has `payer_token`, is the one to refund."
     id: PaymentId  # Payment id.
+    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token.
     status: PaymentStatus  # The present status.
     failure: ResultCode | None = None  # The reason if the status is `failed`.
     transaction_id: TransactionId  # Id of the transaction.
@@ -3893,6 +3894,7 @@ class PaymentView:
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
     operation: int  # Zero-based index of the operation.
     kind: PostingKind  # The rule that made the payment.
+    movement_kind: str  # Its kind as a movement, which tells a Wallets Manager's top-ups and withdrawals apart.
     token: TokenId  # Token id.
     symbol: str  # Token symbol.
     decimals: int  # Decimal places of the token.
@@ -4232,6 +4234,61 @@ class OrderUpdate:
     reference: str  # Payment reference.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
+class MovementView:
+    "Money that entered or left a wallet, or a failed attempt to move it."
+    id: PaymentId  # Its transaction and the number of its posting.
+    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token.
+    kind: str  # What it is.
+    posting_kind: PostingKind  # The rule that moved the money.
+    author: UserId  # The author of its transaction or, for a scheduled payment, its payer.
+    operation: int  # Zero-based index of the operation.
+    status: PaymentStatus  # The present status.
+    failure: ResultCode | None = None  # The reason if the status is `failed`.
+    height: int  # Height of the block.
+    time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
+    token: TokenId  # Token id.
+    from_: WalletId | None = None  # The wallet that the money left; null if it came from no wallet, as in an issuance.
+    to: WalletId | None = None  # The wallet that it entered; null if it went to no wallet, as in a redemption.
+    payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
+    payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    value_date: Date | None = None  # The value date, if it names one.
+    amount_minor: Amount  # The amount, without the fee.
+    fee_minor: Amount  # The fee that the payer paid on top, in its own token.
+    refunded_minor: Amount  # The sum of its refunds so far.
+    reversed_minor: Amount  # The sum of its reversals so far, without what was reinstated.
+    unrecovered_minor: Amount  # The part of that sum which the payee did not have, and has not paid since.
+    reference: str  # The reference, or empty.
+    item: str | None = None  # The id of the hold, request, schedule, bundle or action behind it, or of the payment that it refunds or repays.
+    label: PaymentLabel | None = None  # Its own or inherited label, if it has one that the client may read.
+    timeline: List[PaymentStep]  # What has happened to it, oldest first.
+    is_complete: bool  # False if blocks that the node could not read may hold the label or further steps.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ScheduleView:
+    "A version of a schedule, with what only its first transaction says."
+    record: Record  # The row of `schedules`.
+    transaction_id: TransactionId | None = None  # The transaction that created the schedule; null if its block is not available.
+    label: PaymentLabel | None = None  # The schedule's label, if it has one that the client may read.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class WalletOwner:
+    "A wallet with its owner."
+    wallet: WalletId  # Wallet id.
+    owner: UserSummary  # The user who owns the wallet.
+    closed: bool  # Whether the wallet is closed.
+    banks: List[TokenId]  # The deposit tokens in which the wallet is paid, also by other banks.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class EventObjects:
+    "The objects of an event as its transaction left them, so that a consumer asks nothing further. One whose block is pruned is missing."
+    payment: MovementView | None = None  # The movement that was made or declined. In the events of refunds and reversals, it is the original payment.
+    refund: MovementView | None = None  # The refund, in `payment.refunded` and `refund.declined`.
+    hold: HoldView | None = None  # The hold. With a `hold_change`, it is as it is now.
+    payment_request: PaymentRequestView | None = None  # The request, without its payment.
+    schedule: ScheduleView | None = None  # The schedule.
+    account: WalletOwner | None = None  # In `wallet.*` that wallet, and in `user.*` the user's first wallet, as they are now.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
 class Event:
     "One fact that a transaction established. Its type says which of the optional members it has."
     id: EventId  # `HEIGHT-POSITION-PART`. Resume after it, and use it to recognise a repeated delivery.
@@ -4261,6 +4318,7 @@ class Event:
     order: OrderUpdate | None = None  # The order, in `order.updated`.
     entries: List[JournalEntry]  # The journal entries that the client may read; with a wallet filter, those of that wallet.
     continued: bool  # Whether the next event is of the same transaction.
+    objects: EventObjects | None = None  # What the event is about, if the client has asked for that in place of `entries`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPage:

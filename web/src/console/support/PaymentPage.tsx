@@ -62,11 +62,11 @@ function Hold({ hold }: { hold: ledger.HoldView }) {
 }
 
 function Payment({ payment }: { payment: ledger.PaymentView }) {
-  const [t, common, { id, token, kind, item, failure }] = [useT(), useCommon(), payment];
+  const [t, common, { id, token, movement_kind: kind, item, failure }] = [useT(), useCommon(), payment];
   const money = (units: bigint) => <Amount units={units} token={token} />;
   const fee = <Amount units={payment.fee_minor} token={payment.payer_token ?? token} />;
   // Between banks, the payee's leg is the one that is refunded or reversed.
-  const received = !failure && payment.payee_token !== null && id.replace(/\d+$/, (it) => `${Number(it) - 1}`);
+  const received = !failure && payment.payee_token !== null && payment.other_id;
   const terms: Terms = [
     [t("support.kind"), t.or(`support.kinds.${kind}`, kind)],
     failure && [

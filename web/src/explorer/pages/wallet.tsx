@@ -27,7 +27,8 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
   ensureSame("the owner", view.owner, proof.fact.wallet.owner);
   for (const { token, version, balance_minor: balance, extra } of proof.fact.states) {
     const reported = view.balances.find((it) => it.token === token && it.version === version);
-    const proven = [balance, extra?.reserved_minor ?? 0n, extra?.overdraft_minor ?? 0n];
+    const overdraft = extra?.overdraft_minor ?? 0n;
+    const proven = [balance - overdraft, extra?.reserved_minor ?? 0n, overdraft];
     if (reported)
       ensureSame("a balance", [reported.balance_minor, reported.reserved_minor, reported.overdraft_minor], proven);
   }

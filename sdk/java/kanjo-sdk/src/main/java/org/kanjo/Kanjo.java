@@ -199,7 +199,7 @@ public final class Kanjo implements AutoCloseable {
     Money zero = token.units(BigInteger.ZERO);
     return transport.get("/v1/wallets/" + wallet + "?from_token=" + token.id(), WalletView.CODEC).balances().stream()
         .filter(it -> it.token() == token.id())
-        .map(it -> new Balance(token.units(it.balanceMinor().subtract(it.overdraftMinor())), token.units(it.reservedMinor()), token.units(it.availableMinor()),
+        .map(it -> new Balance(token.units(it.balanceMinor()), token.units(it.reservedMinor()), token.units(it.availableMinor()),
             token.units(it.bookedMinor()), it.frozen(), it.freezes()))
         .findFirst().orElse(new Balance(zero, zero, zero, zero, null, List.of()));
   }
