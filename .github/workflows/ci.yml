@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The tests unpack Debian 12's packages, such as PostgreSQL 15. `--init` reaps their orphans.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init
     timeout-minutes: 120
     steps:

@@ -15,7 +15,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The suites create network namespaces, mount file systems and run containers.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --init --privileged
       # Container storage cannot be on the overlay file system of this container.
       volumes: [/tmp, /var/lib/containers]

@@ -16,7 +16,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     timeout-minutes: 120
     strategy:
       matrix:
@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 20.20.2
+          node-version: 26.15.1
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -34,7 +34,7 @@ const EXEMPT: [(&str, &str); 5] = [
     ("crates/node/data/src/query/facts.rs", "add_change"),
     ("crates/node/data/src/query/facts.rs", "add_request"),
     // Any other failure is a failed transaction, and no failed payment or hold.
-    ("crates/api/types/src/payments/history.rs", "attempts"),
+    ("crates/api/types/src/payments/transaction.rs", "attempts"),
     // It reads back the payments that the service itself makes, and any other is an error.
     ("crates/services/wallets/src/http/payments.rs", "payment_of"),
     // It reads the operations that make up a netting's bulletin board.
@@ -109,7 +109,7 @@ impl Visit<'_> for Finder {
     }
 
     fn visit_expr_match(&mut self, expression: &ExprMatch) {
-        if expression.arms.iter().any(|arm| arm.guard.is_none() && is_wildcard(&arm.pat)) {
+        if expression.arms.iter().any(|arm| is_wildcard(&arm.pat)) {
             let mut named = Variants::default();
             expression.arms.iter().for_each(|arm| named.visit_pat(&arm.pat));
             for (name, variants) in &named.0 {

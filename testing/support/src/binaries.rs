@@ -44,7 +44,9 @@ pub fn lab() -> PathBuf {
 fn current(name: &str) -> PathBuf {
     static BUILT: Once = Once::new();
     let test = env::current_exe().expect("the path of the running test");
-    let profile_dir = test.ancestors().nth(2).expect("a test runs as TARGET/PROFILE/deps/NAME");
+    let profile_dir = test.ancestors().nth(5);
+    let profile_dir =
+        profile_dir.expect("a test runs as TARGET/PROFILE/build/PACKAGE/HASH/out/NAME");
     let is_prebuilt = env::var_os("KANJO_PREBUILT").is_some_and(|value| value == "1");
     // Cargo builds the binaries of the package under test before it runs the test.
     let is_under_test = env::var_os("CARGO_PKG_NAME").is_some_and(|tested| tested == "kanjo");

@@ -387,8 +387,8 @@ mod tests {
             (&POSTGRESQL, "echo 'postgres (PostgreSQL) 15.3'", false),
             (&POSTGRESQL, "echo 'postgres (PostgreSQL) 16.21'", false),
             (&NODE, "echo v18.20.4", false),
-            (&NODE, "echo v22.22.3 >&2", true),
-            (&NODE, "echo 'cannot load libnode-22.22.so'; exit 127", false),
+            (&NODE, "echo v26.10.0 >&2", true),
+            (&NODE, "echo 'cannot load libnode-26.10.so'; exit 127", false),
             (&NODE, "true", false),
         ] {
             assert_eq!(check_copy(tool, script).is_ok(), is_accepted, "{script}");

@@ -59,7 +59,7 @@ pub const RUSTFMT: Tool = Tool {
 
 pub const CLIPPY: Tool = Tool {
     name: "clippy",
-    versions: ">=0.1.95",
+    versions: ">=0.1.100",
     probe: "cargo-clippy --version",
     source: Rustup,
     tests: &["xtask compile::tests::clippy_sees_every_crate"],
@@ -184,9 +184,9 @@ pub const IPROUTE: Tool = Tool {
 
 pub const JDK: Tool = Tool {
     name: "jdk",
-    versions: "^17",
+    versions: "^25",
     probe: "javac --version",
-    source: Conda(&["openjdk=17.0.18", "maven=3.9.11"]),
+    source: Conda(&["openjdk=25.0.2", "maven=3.9.16"]),
     programs: &["bin/java", "bin/javac", "bin/mvn"],
     prologue: r#"export JAVA_HOME="$prefix/lib/jvm""#,
     finish: conda::trust_machine_authorities,
@@ -234,12 +234,11 @@ const MOSQUITTO: Tool = Tool {
     ..DEFAULTS
 };
 
-/// The web application does not build with Node.js 18, and Hardhat needs 22.
 pub const NODE: Tool = Tool {
     name: "node",
-    versions: ">=22.12",
+    versions: ">=26",
     probe: "node --version",
-    source: Conda(&["nodejs=22.22.3"]),
+    source: Conda(&["nodejs=26.10.0"]),
     programs: &["bin/node", "bin/npm", "bin/npx"],
     tests: &[
         PAGES,
@@ -297,9 +296,9 @@ const PROMETHEUS: Tool = Tool {
 
 pub const PYTHON: Tool = Tool {
     name: "python",
-    versions: "~3.11",
+    versions: "~3.15",
     probe: "python3 --version",
-    source: Conda(&["python=3.11.14", "pip=25.3"]),
+    source: Conda(&["python=3.15.1", "pip=26.2.1"]),
     programs: &["bin/python3"],
     tests: &[
         PAGES,
@@ -402,9 +401,9 @@ pub const FACE_PYTHON: Tool = Tool {
 
 pub const GO: Tool = Tool {
     name: "go",
-    versions: "^1.25",
+    versions: "^1.27",
     probe: "go version",
-    source: Conda(&["go-nocgo=1.26.3"]),
+    source: Conda(&["go-nocgo=1.27"]),
     programs: &["bin/go"],
     prologue: r#"export CGO_ENABLED=0 GOROOT="$prefix/go""#,
     ..DEFAULTS

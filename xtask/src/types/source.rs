@@ -72,7 +72,7 @@ impl Source {
                         let (enums, tables) = call.mac.parse_body_with(tables::parse)?;
                         self.tables = tables;
                         for item in enums {
-                            add(item.ident.clone(), Declaration::Item(item.into()));
+                            add(item.ident.clone(), Declaration::Item(Item::Enum(item)));
                         }
                         continue;
                     }

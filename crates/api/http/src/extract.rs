@@ -201,7 +201,8 @@ mod tests {
     #[test]
     fn an_idempotency_key_is_one_visible_value_of_bounded_length() {
         let length = |values: &[&str]| {
-            let pair = |value: &&str| (KEY_HEADER.parse().unwrap(), value.parse().unwrap());
+            let pair =
+                |value: &&str| (KEY_HEADER.parse().unwrap(), value.as_bytes().try_into().unwrap());
             idempotency_key(&values.iter().map(pair).collect()).map(|key| key.map(str::len))
         };
         assert_eq!(length(&[]).unwrap(), None);

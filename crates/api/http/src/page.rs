@@ -8,7 +8,7 @@ use crate::openapi::json::{Members as _, operations, referenced, resolve, type_o
 use crate::openapi::{DOCUMENT_PATH, Document};
 use axum::http::{HeaderName, header};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
@@ -47,7 +47,7 @@ pub(crate) fn render(Document { json, codes }: &Document) -> String {
             meta charset="utf-8";
             meta name="viewport" content="width=device-width, initial-scale=1";
             title { (info.text("title")) " API reference" }
-            style { (PreEscaped(STYLE)) }
+            style { (Html::from_already_escaped_const(STYLE)) }
         }
         body {
             nav {
@@ -84,12 +84,12 @@ pub(crate) fn render(Document { json, codes }: &Document) -> String {
     page.into_string()
 }
 
-fn request_line(method: &str, path: &str) -> Markup {
+fn request_line(method: &str, path: &str) -> Html {
     html! { code { span class=(method) { (method) } " " (path) } }
 }
 
 /// Renders the Markdown of doc comments, as far as they use it: paragraphs and code spans.
-fn prose(text: &str) -> Markup {
+fn prose(text: &str) -> Html {
     html! { @for paragraph in text.split("\n\n").filter(|it| !it.is_empty()) {
         p { @for (index, part) in paragraph.split('`').enumerate() {
             @if index % 2 == 1 { code { (part) } } @else { (part) }
@@ -97,7 +97,7 @@ fn prose(text: &str) -> Markup {
     } }
 }
 
-fn operation(document: &Value, method: &str, path: &str, operation: &Value) -> Markup {
+fn operation(document: &Value, method: &str, path: &str, operation: &Value) -> Html {
     let others = operation.members("responses").filter(|(_, it)| it.get("$ref").is_none());
     let problems = Vec::from_iter(operation.members(crate::openapi::problems::STATUSES_KEY));
     html! { section id={ "op-" (operation.text("operationId")) } {
@@ -129,13 +129,13 @@ fn operation(document: &Value, method: &str, path: &str, operation: &Value) -> M
     } }
 }
 
-fn parameter(it: &Value) -> Markup {
+fn parameter(it: &Value) -> Html {
     let note = [it.text("in"), if it.at("required") == true { ", required" } else { "" }].concat();
     row(it.text("name"), &note, it.at("schema"), it.text("description"))
 }
 
 /// Renders the media types of a request or response, with their examples.
-fn bodies(document: &Value, message: &Value) -> Markup {
+fn bodies(document: &Value, message: &Value) -> Html {
     html! {
         (prose(message.text("description")))
         @for (media_type, body) in message.members("content") {
@@ -153,7 +153,7 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| format!("{value:#}"), str::to_owned)
 }
 
-fn row(name: &str, note: &str, schema: &Value, description: &str) -> Markup {
+fn row(name: &str, note: &str, schema: &Value, description: &str) -> Html {
     html! { tr {
         td { code { (name) } " " small { (note) } }
         td { (type_name(schema)) (prose(description)) }
@@ -161,8 +161,8 @@ fn row(name: &str, note: &str, schema: &Value, description: &str) -> Markup {
 }
 
 /// Renders a type in one line, with links to the schemas that it names.
-fn type_name(schema: &Value) -> Markup {
-    let join = |separator: &str, parts: Vec<Markup>| {
+fn type_name(schema: &Value) -> Html {
+    let join = |separator: &str, parts: Vec<Html>| {
         html! { @for (index, part) in parts.iter().enumerate() { @if index > 0 { (separator) } (part) } }
     };
     let types = |name| schema.items(name).iter().map(type_name).collect::<Vec<_>>();
@@ -188,7 +188,7 @@ fn type_name(schema: &Value) -> Markup {
 }
 
 /// Renders a named schema: its description, and its members or alternatives.
-fn definition(document: &Value, schema: &Value) -> Markup {
+fn definition(document: &Value, schema: &Value) -> Html {
     html! {
         (prose(schema.text("description")))
         @if schema.get("properties").is_some() {
@@ -209,7 +209,7 @@ fn definition(document: &Value, schema: &Value) -> Markup {
     }
 }
 
-fn problem_codes(codes: &[Code]) -> Markup {
+fn problem_codes(codes: &[Code]) -> Html {
     html! {
         p {
             "Every error is an RFC 9457 " a href="#schema-ProblemDetails" { "problem" } " of type "

@@ -8,9 +8,10 @@
 pub use kanjo_limits::Memory;
 pub use mimalloc::MiMalloc as Allocator;
 
-/// `mi_option_purge_delay`: milliseconds until free memory is returned to the operating system.
-const PURGE_DELAY: libmimalloc_sys::mi_option_t = 15;
-/// mimalloc's own value for that option.
+use libmimalloc_sys::{mi_collect, mi_option_get, mi_option_set_default};
+use libmimalloc_sys::{mi_option_arena_max_object_size, mi_option_purge_delay};
+
+/// mimalloc's own number of milliseconds until free memory is returned to the operating system.
 const PURGE_DELAY_DEFAULT_MS: std::ffi::c_long = 1_000;
 /// Each block reuses the memory that earlier blocks freed, and page faults cost more than the work.
 const PURGE_DELAY_MS: std::ffi::c_long = 10_000;
@@ -19,9 +20,8 @@ const PURGE_DELAY_MS: std::ffi::c_long = 10_000;
 const SHORT_PURGE_DELAY_MS: std::ffi::c_long = 100;
 const AMPLE_MEMORY_MIB: usize = 4_096;
 
-/// `mi_option_arena_max_object_size`: KiB above which an object is unmapped as soon as it is freed.
-const OBJECT_SIZE_MAX: libmimalloc_sys::mi_option_t = 45;
-/// Its value in a process with less memory than this, in MiB.
+/// The KiB above which a process with less than [`SMALL_MEMORY_MIB`] unmaps an object as soon as it
+/// is freed.
 const SMALL_OBJECT_KIB_MAX: std::ffi::c_long = 8 << 10;
 const SMALL_MEMORY_MIB: usize = 2_048;
 
@@ -42,15 +42,13 @@ pub fn configure() {
     // SAFETY: `mi_collect` touches only free memory, and each other call one integer in mimalloc's
     // option table.
     unsafe {
-        // The bindings have no name for this option, and another version might renumber it.
-        if let PURGE_DELAY_DEFAULT_MS | PURGE_DELAY_MS = libmimalloc_sys::mi_option_get(PURGE_DELAY)
-        {
-            libmimalloc_sys::mi_option_set_default(PURGE_DELAY, delay_ms);
+        if let PURGE_DELAY_DEFAULT_MS | PURGE_DELAY_MS = mi_option_get(mi_option_purge_delay) {
+            mi_option_set_default(mi_option_purge_delay, delay_ms);
             // A purge that is pending under the old delay would hold up all others until it is due.
-            libmimalloc_sys::mi_collect(true);
+            mi_collect(true);
         }
         if mib < SMALL_MEMORY_MIB {
-            libmimalloc_sys::mi_option_set_default(OBJECT_SIZE_MAX, SMALL_OBJECT_KIB_MAX);
+            mi_option_set_default(mi_option_arena_max_object_size, SMALL_OBJECT_KIB_MAX);
         }
     }
 }

@@ -59,6 +59,7 @@ impl std::fmt::Debug for Tls {
     }
 }
 
+#[expect(deprecated, reason = "the post-quantum provider needs more than a C compiler to build")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -91,7 +91,7 @@ impl<'a> Shape<'a> {
     /// [`Self::load`].
     pub(super) fn of(record: &'a RelationRecord) -> Option<Self> {
         let definition = match &record.kind {
-            RelationKind::Table(definition) => Some(definition).filter(|_| !record.dropped)?,
+            RelationKind::Table(definition) => (!record.dropped).then_some(definition)?,
             RelationKind::View(_) | RelationKind::Sequence(_) | RelationKind::Schema => {
                 return None;
             }

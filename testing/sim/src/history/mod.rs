@@ -289,7 +289,8 @@ impl World {
         let victims: BTreeSet<u16> =
             (0..self.members.len() / 2).map(|_| self.any_member()).collect();
         let kind = self.rng.below(7);
-        self.network.lock().liar = Some(self.any_member()).filter(|_| self.rng.below(3) == 0);
+        let liar = self.any_member();
+        self.network.lock().liar = (self.rng.below(3) == 0).then_some(liar);
         for &victim in &victims {
             let what = match kind {
                 0 => self.stop(victim).map(|()| "stays down".to_owned())?,

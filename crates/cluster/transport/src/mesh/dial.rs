@@ -142,7 +142,7 @@ impl Connection {
     async fn ping_loop(&self, every: Duration, expiry: Duration) {
         let mut ticks = interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for id in 0u64.. {
+        for id in 0..=u64::MAX {
             ticks.tick().await;
             if self.queue.push(Item::Ping(id), None).is_err() {
                 continue;

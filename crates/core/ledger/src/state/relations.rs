@@ -9,7 +9,7 @@ use kanjo_types::{ActionId, BundleId, ClaimId, PendingId, RelationId, ScheduleId
 
 /// Returns the definition that a relation has once its open lease, if any, is published.
 pub(crate) fn working_kind(record: &RelationRecord) -> Option<&RelationKind> {
-    let recorded = Some(&record.kind).filter(|_| !record.dropped);
+    let recorded = (!record.dropped).then_some(&record.kind);
     record.open_lease().map(|lease| &lease.kind).or(recorded)
 }
 

@@ -400,7 +400,7 @@ impl<R: Row> Table<R> {
         let (key, (partition, changed)) = (occupant.key, self.partition_of(occupant.key));
         let end = partition.len() + 1;
         if let Placement::Restored { next } = placement {
-            let next = Some(next.0.0).filter(|_| next != RowKey::MAX);
+            let next = (next != RowKey::MAX).then_some(next.0.0);
             partition.rows.restore(key.0.0, next, Stored { slot: end, row });
             changed.push(partition.update_of(Some(key.0.0)));
             if partition.rows.head().first == Some(key.0.0) {

@@ -131,7 +131,11 @@ fn every_route_requires_its_right_of_every_kind_of_client() {
             };
             // Handlers refuse these arguments as malformed, so nothing is done and no stream opens.
             let target = format!("{}?from=x", path.replace(['{', '}'], "-"));
-            let status = bank.send(key, method, &target).status;
+            let mut status = 429;
+            // There are more routes than the refusals that an address may cause at once.
+            while status == 429 {
+                status = bank.send(key, method, &target).status;
+            }
             let refusal = if key.is_some() && held.is_some() { 403 } else { 401 };
             let found = Some(status).filter(|status| matches!(status, 401 | 403));
             assert_eq!(found, (!is_permitted).then_some(refusal), "{method} {path} with {held:?}");

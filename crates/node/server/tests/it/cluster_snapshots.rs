@@ -233,8 +233,8 @@ fn wiped_members_join_from_a_snapshot_and_one_of_them_leads() {
     cluster.wait_voters(3);
     cluster.assert_agree(TIMEOUT);
     cluster.stop_all();
-    for n in 0..3 {
-        let report = audit::verify(&cluster.members[n].dir, &mut |_| {}).unwrap();
+    for (n, member) in cluster.members.iter().enumerate().take(3) {
+        let report = audit::verify(&member.dir, &mut |_| {}).unwrap();
         assert!(report.ok, "member {n}: {:?}", report.first_error);
         assert!(report.snapshot.is_some());
     }

@@ -280,7 +280,7 @@ impl Compaction<'_> {
                     return Err(HistoryError::NoSuchVersion { height }.into());
                 }
                 let is_shared = entry.rows.len() > 1 && shared.add(&entry.record, entry.hash)?;
-                let record = Some(&entry.record).filter(|_| !is_shared);
+                let record = (!is_shared).then_some(&entry.record);
                 changes.write(record, &entry.rows).map_err(io_error(dir))?;
             }
         }

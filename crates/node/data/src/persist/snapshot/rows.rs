@@ -107,7 +107,7 @@ impl TreeRows {
         next: RowKey,
     ) {
         let slot = self.leaves();
-        let next = Some(next.0.0).filter(|_| next != RowKey::MAX);
+        let next = (next != RowKey::MAX).then_some(next.0.0);
         self.slots.restore(key_of(&record).1.0.0, next, slot);
         self.set(slot, record, transaction.as_deref());
     }

@@ -91,7 +91,7 @@ impl Disk for SmallDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
         let spend = |left: u64| left.checked_sub(1);
-        let spent = self.renames_left.fetch_update(Ordering::AcqRel, Ordering::Acquire, spend);
+        let spent = self.renames_left.try_update(Ordering::AcqRel, Ordering::Acquire, spend);
         spent.map_err(|_| std::io::Error::other("the machine has crashed"))?;
         RealDisk.rename(from, to)
     }
