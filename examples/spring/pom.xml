@@ -11,6 +11,10 @@
   <artifactId>prepaid</artifactId>
   <version>0.1.0</version>
 
+  <properties>
+    <java.version>25</java.version>
+  </properties>
+
   <dependencies>
     <dependency>
       <groupId>org.springframework.boot</groupId>

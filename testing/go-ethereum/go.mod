@@ -1,6 +1,6 @@
 module kanjo/go-ethereum
 
-go 1.25.0
+go 1.27.0
 
 require github.com/ethereum/go-ethereum v1.17.10
 

@@ -1,6 +1,6 @@
 module kanjo/ibc-go
 
-go 1.24
+go 1.27.0
 
 require github.com/cosmos/ibc-go/v10 v10.7.0
 

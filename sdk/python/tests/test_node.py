@@ -7,7 +7,7 @@ import subprocess
 import time
 import uuid
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from fractions import Fraction
 from pathlib import Path
 from typing import Any
@@ -180,7 +180,7 @@ def test_an_ambiguous_split_or_request_is_not_signed(ledger: Ledger) -> None:
     with pytest.raises(InvalidArgumentError):
         builder.split(amount=missing, token="JPY", parts=[Part(to=ledger.payee, remainder=True)])
 
-    expiry = datetime.now(timezone.utc) + timedelta(hours=1)
+    expiry = datetime.now(UTC) + timedelta(hours=1)
     request = ledger.operator.request_payment(amount="9", token="JPY", expires_at=expiry).request_id
     with pytest.raises(InvalidArgumentError):
         builder.pay_request(request=request, amount="1")

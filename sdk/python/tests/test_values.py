@@ -3,7 +3,7 @@
 import base64
 import json
 import pickle
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal, localcontext
 from typing import Any
 
@@ -111,7 +111,7 @@ def test_only_a_recent_authentic_webhook_passes() -> None:
     body = json.dumps({"type": event.type, "timestamp": "", "data": codec.to_json(event)}).encode()
 
     def headers(key: str, age_minutes: int) -> dict[str, str]:
-        time = datetime.now(timezone.utc) - timedelta(minutes=age_minutes)
+        time = datetime.now(UTC) - timedelta(minutes=age_minutes)
         signature = Webhook(key).sign(event.id, time, body)
         seconds = str(int(time.timestamp()))
         return {

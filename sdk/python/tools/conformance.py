@@ -6,7 +6,7 @@ import sys
 import threading
 import uuid
 from concurrent.futures import Future, ThreadPoolExecutor
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from fractions import Fraction
 from itertools import islice
 from queue import Queue
@@ -47,11 +47,9 @@ class Driver:
         arguments = {"from_" if name == "from" else name: it for name, it in request.items()}
         for name in {"expires", "first"} & {name.removesuffix("_ms") for name in arguments}:
             elapsed = timedelta(milliseconds=arguments.pop(f"{name}_ms"))
-            arguments[f"{name}_at"] = datetime.fromtimestamp(0, timezone.utc) + elapsed
+            arguments[f"{name}_at"] = datetime.fromtimestamp(0, UTC) + elapsed
         for name in [it for it in ("since", "until") if f"{it}_ms" in arguments]:
-            arguments[name] = datetime.fromtimestamp(
-                arguments.pop(f"{name}_ms") / 1e3, timezone.utc
-            )
+            arguments[name] = datetime.fromtimestamp(arguments.pop(f"{name}_ms") / 1e3, UTC)
         if "months" in arguments:
             months, zone = arguments.pop("months"), arguments.pop("time_zone")
             arguments["every"] = self.kanjo.every(months, "months", zone)

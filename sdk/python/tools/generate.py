@@ -39,14 +39,13 @@ from __future__ import annotations
 from collections.abc import Mapping  # noqa: F401, RUF100
 from collections.abc import Sequence as List
 from datetime import datetime
-
-from typing_extensions import Unpack
+from typing import Unpack
 
 from . import types as t
-from .operations import Amount, Day, LabelOptions, Operations, Options, R, TokenRef, milliseconds
+from .operations import Amount, Day, LabelOptions, Operations, Options, TokenRef, milliseconds
 
 
-class PlainOperations(Operations[R]):
+class PlainOperations[R](Operations[R]):
     """All operations of an `Account` or a `TransactionBuilder`."""
 '''
 #: The type that callers pass for each form of parameter, and its conversion to the field.

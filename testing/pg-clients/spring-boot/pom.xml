@@ -14,6 +14,7 @@
 
   <!-- The versions that Spring Boot manages, stated for the compatibility table. -->
   <properties>
+    <java.version>25</java.version>
     <flyway.version>12.11.0</flyway.version>
     <hibernate.version>7.4.15.Final</hibernate.version>
   </properties>

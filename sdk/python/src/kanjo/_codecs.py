@@ -11,16 +11,15 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import date
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from ._text import KEY_BYTES, format_key, parse_address, parse_hex, parse_key
 
-T = TypeVar("T")
 JSON_NUMBER_MAX = 2**53 - 1
 _DIGITS = re.compile("-?[0-9]{1,39}")
 
 
-def expect(kind: type[T], value: object) -> T:
+def expect[T](kind: type[T], value: object) -> T:
     """Returns `value` if it has this type. A `bool` is not an `int`."""
     if not isinstance(value, kind) or (kind is int and isinstance(value, bool)):
         raise ValueError(f"expected {kind.__name__}, not {type(value).__name__}")
@@ -300,7 +299,7 @@ class Field(NamedTuple):
     #: The field's entry in the schema, with `default` and `omit` if it has them.
     options: Mapping[str, Any]
 
-    def convert(self, conversion: Callable[[Any], T], value: object) -> T:
+    def convert[T](self, conversion: Callable[[Any], T], value: object) -> T:
         """Applies a conversion, and names the field if it fails."""
         try:
             return conversion(value)

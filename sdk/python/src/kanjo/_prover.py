@@ -12,7 +12,6 @@ import re
 import time
 from dataclasses import replace
 from datetime import date, datetime, timedelta
-from typing import TypeVar
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from . import codec
@@ -26,14 +25,12 @@ from .proof import Fact, ProvenEntry, ProvenStatement, headers_of, parse_proof, 
 from .proof._rows import big_endian, padded, storage_key, transfer_key
 from .proof._subject import TOKEN_MAX
 
-T = TypeVar("T")
-Item = TypeVar("Item", t.PendingRecord, t.PaymentRequestRecord, t.BundleRecord, t.EvmReceiptRecord)
 _SYMBOL = re.compile("[A-Z][A-Z0-9]{0,11}")
 #: The end of a statement without a last date: the start of the year 10000.
 _END_OF_TIME_MS = 253_402_300_800_000
 
 
-def _expect(kind: type[T], proven: object, absence: str) -> T:
+def _expect[T](kind: type[T], proven: object, absence: str) -> T:
     """Returns what a proof shows, or raises the problem of a plain read if it shows an absence."""
     if isinstance(proven, t.AbsenceProof):
         raise ApiError(404, absence, "it is proven not to be in the state")
@@ -93,7 +90,7 @@ class Prover(Queries):
             earlier=proof.earlier.header, later=proof.later.at.header, path=proof.later.path
         )
 
-    def _prove_row(self, kind: type[T], path: str, subject: t.SubjectRow, absence: str) -> T:
+    def _prove_row[T](self, kind: type[T], path: str, subject: t.SubjectRow, absence: str) -> T:
         proof = _expect(t.StateProof, self._prove(path, subject), absence)
         return _expect(kind, proof.row.record, absence)
 
@@ -121,7 +118,9 @@ class Prover(Queries):
         self._tokens[found.id] = self._tokens[found.symbol] = found
         return found
 
-    def _prove_item(self, kind: type[Item], table: t.Table, item: bytes, absence: str) -> Item:
+    def _prove_item[
+        Item: (t.PendingRecord, t.PaymentRequestRecord, t.BundleRecord, t.EvmReceiptRecord)
+    ](self, kind: type[Item], table: t.Table, item: bytes, absence: str) -> Item:
         """Returns the current version of an item, which is its last one if it is retired."""
         key = padded(item)
         path = f"records/{table}/{key}"

@@ -11,10 +11,8 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import date, datetime
-from typing import Protocol, TypedDict, TypeVar
+from typing import Protocol, TypedDict, Unpack
 from urllib.parse import quote
-
-from typing_extensions import Unpack
 
 from . import codec
 from . import types as t
@@ -35,9 +33,6 @@ STATEMENT_PAGES_MAX = 100_000
 class _Page(Protocol):
     @property
     def next_cursor(self) -> str | None: ...
-
-
-Page = TypeVar("Page", bound=_Page)
 
 
 class PaymentFilter(TypedDict, total=False):
@@ -82,7 +77,7 @@ class Queries(ABC):
     @abstractmethod
     def token(self, token: TokenRef) -> Token: ...
 
-    def _pages(self, kind: type[Page], path: str, query: Query) -> Iterator[Page]:
+    def _pages[Page: _Page](self, kind: type[Page], path: str, query: Query) -> Iterator[Page]:
         page = self._transport.read(kind, path, query)
         yield page
         while page.next_cursor is not None:

@@ -16,7 +16,6 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from http.client import HTTPException
-from typing import TypeVar
 from urllib.parse import urlencode
 
 import urllib3
@@ -31,7 +30,6 @@ from .errors import (
     UnreachableError,
 )
 
-T = TypeVar("T")
 Query = Mapping[str, object]
 
 _RESPONSE_BYTES_MAX = 64 << 20
@@ -94,7 +92,7 @@ def _problem(response: urllib3.BaseHTTPResponse, body: bytes) -> ApiError:
         if code == "ledger_restored":
             common_height, after = int(problem["common_height"]), str(problem["resume_after"])
             return LedgerRestoredError(detail, field, common_height, after)
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         code, detail, field = f"{_FOREIGN}{response.status}", "the response is not from Kanjo", None
     error = ApiError(response.status, code, detail, field)
     wait = response.headers.get("retry-after", "")
@@ -116,7 +114,7 @@ def _raise_if_temporary(body: bytes) -> None:
                     raise ApiError(_STATUS_OF_RPC_CODE[code], problem[1], problem[2])
 
 
-def decode(kind: type[T] | str, body: bytes) -> T:
+def decode[T](kind: type[T] | str, body: bytes) -> T:
     """Parses the body of a successful response."""
     try:
         return codec.parse(kind, body)
@@ -253,7 +251,7 @@ class Transport:
             self.closed.wait(pause_s)
         raise UnreachableError("the client is closed")
 
-    def read(
+    def read[T](
         self, kind: type[T], path: str, query: Query | None = None, body: str | None = None
     ) -> T:
         return decode(kind, self.get(path, query, body))

@@ -57,7 +57,7 @@ def _reporting_doubt(submission: Submission) -> Iterator[None]:
         yield
     except KanjoError:
         raise
-    except (futures.TimeoutError, asyncio.TimeoutError):
+    except TimeoutError, futures.TimeoutError:
         raise submission.abandon("timed out") from None
     except BaseException as interruption:
         raise interruption from submission.abandon("interrupted")

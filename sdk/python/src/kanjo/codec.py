@@ -8,14 +8,13 @@ import json
 from collections.abc import Callable
 from functools import cache
 from importlib.resources import files
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from . import _codecs, types
 from ._codecs import Codec
 from ._text import format_id, parse_id
 from .errors import InvalidArgumentError
 
-T = TypeVar("T")
 _SCHEMA = json.loads(files(__package__).joinpath("schema.json").read_bytes())
 
 
@@ -75,7 +74,7 @@ def _named(name: str) -> Codec:
     raise ValueError("not the name of a type; for a variant, pass the name of its enum")
 
 
-def _convert(kind: type | str, conversion: Callable[[Codec], T]) -> T:
+def _convert[T](kind: type | str, conversion: Callable[[Codec], T]) -> T:
     name = kind if isinstance(kind, str) else kind.__name__
     try:
         return conversion(_named(name))
@@ -94,7 +93,7 @@ def to_json(value: object, kind: str | None = None) -> Any:
 
 
 @overload
-def from_bytes(kind: type[T], data: bytes) -> T: ...
+def from_bytes[T](kind: type[T], data: bytes) -> T: ...
 @overload
 def from_bytes(kind: str, data: bytes) -> Any: ...
 def from_bytes(kind: type | str, data: bytes) -> Any:
@@ -111,7 +110,7 @@ def from_bytes(kind: type | str, data: bytes) -> Any:
 
 
 @overload
-def from_json(kind: type[T], data: object) -> T: ...
+def from_json[T](kind: type[T], data: object) -> T: ...
 @overload
 def from_json(kind: str, data: object) -> Any: ...
 def from_json(kind: type | str, data: object) -> Any:
@@ -119,7 +118,7 @@ def from_json(kind: type | str, data: object) -> Any:
     return _convert(kind, lambda codec: codec.load(data))
 
 
-def parse(kind: type[T] | str, text: str | bytes) -> T:
+def parse[T](kind: type[T] | str, text: str | bytes) -> T:
     """Parses JSON text."""
     value: T = _convert(kind, lambda codec: codec.load(json.loads(text)))
     return value

@@ -62,7 +62,7 @@ class Key:
                 return key
         except InvalidArgumentError:
             raise
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             pass  # The cause is left out, because it can hold the file's secret.
         raise InvalidArgumentError(f"{path} is not a valid key file")
 

@@ -10,12 +10,10 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from fractions import Fraction
-from typing import TYPE_CHECKING, Generic, TypeAlias, TypedDict, TypeVar
-
-from typing_extensions import Unpack
+from typing import TYPE_CHECKING, TypeAlias, TypedDict, Unpack
 
 from . import types as t
 from .books import closing_action
@@ -26,7 +24,6 @@ from .money import Token
 if TYPE_CHECKING:
     from .client import Kanjo
 
-R = TypeVar("R")
 #: A symbol such as `"JPY"`, a token's number, or a `Token`.
 TokenRef: TypeAlias = str | int | Token
 #: An amount in display units, such as `Decimal("12.50")` or `"12.50"`.
@@ -35,7 +32,7 @@ Amount: TypeAlias = Decimal | str
 Day: TypeAlias = date | str
 
 _APPROVAL_TIME = timedelta(days=7)
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class Options(TypedDict, total=False):
@@ -111,7 +108,7 @@ def sorted_users(users: Iterable[t.UserId]) -> tuple[t.UserId, ...]:
     return tuple(sorted(set(users), key=lambda user: to_bytes(user, "UserId")))
 
 
-class Operations(ABC, Generic[R]):
+class Operations[R](ABC):
     """Builds operations for one author. `from_` defaults to the author's `wallet`."""
 
     kanjo: Kanjo
@@ -381,7 +378,7 @@ class Operations(ABC, Generic[R]):
         request = t.ActionRequest(
             action=closing_action(trial_balance),
             reason=t.Reason(code="PERIOD_END", reference=reference),
-            expires_ms=milliseconds(expires_at or datetime.now(timezone.utc) + _APPROVAL_TIME),
+            expires_ms=milliseconds(expires_at or datetime.now(UTC) + _APPROVAL_TIME),
         )
         return self.add(t.OperationAction(request=request), **options)
 

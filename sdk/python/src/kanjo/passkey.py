@@ -52,7 +52,7 @@ def verify_assertion(key: t.PublicKey, challenge: t.Hash, signature: t.KeySignat
     try:
         point = ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256R1(), assertion.point)
         point.verify(encode_dss_signature(r, s), message, ec.ECDSA(SHA256()))
-    except (ValueError, InvalidSignature):
+    except ValueError, InvalidSignature:
         raise ProofError("signature", "the signature is invalid") from None
 
 

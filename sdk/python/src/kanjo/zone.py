@@ -5,8 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from dataclasses import replace
-
-from typing_extensions import Unpack
+from typing import Unpack
 
 from . import ids
 from . import types as t

@@ -75,7 +75,7 @@ final class ConformanceDriver {
   private final Map<String, Account> accounts = new HashMap<>();
   private Kanjo kanjo;
   private EventStream subscription;
-  private final BlockingQueue<CompletableFuture<Event>> events = new LinkedBlockingQueue<>();
+  private BlockingQueue<CompletableFuture<Event>> events;
   private List<CompletableFuture<List<Hash>>> payers;
   private volatile boolean isPaying;
 
@@ -272,13 +272,15 @@ final class ConformanceDriver {
   }
 
   private Object subscribe(JsonNode it) {
-    events.clear();
+    // The thread of the previous subscription may still add an event to its own queue.
+    var queue = new LinkedBlockingQueue<CompletableFuture<Event>>();
+    events = queue;
     EventStream stream = kanjo.events(text(it, "after"), wallet(it, "wallet"));
     subscription = stream;
     inBackground(() -> {
-      stream.forEach(event -> events.add(CompletableFuture.completedFuture(event)));
+      stream.forEach(event -> queue.add(CompletableFuture.completedFuture(event)));
       return true;
-    }).exceptionally(error -> events.add(CompletableFuture.failedFuture(error)));
+    }).exceptionally(error -> queue.add(CompletableFuture.failedFuture(error)));
     return null;
   }
 
