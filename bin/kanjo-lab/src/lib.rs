@@ -24,7 +24,6 @@ use kanjo_cli_kit::settings;
 use std::process::ExitCode;
 
 /// Runs the `kanjo-lab` binary.
-#[must_use]
 pub fn main() -> ExitCode {
     let cli: Cli = settings::parse(cli::command(), kanjo_runtime::settings::expand);
     run_command(cli.global, |ctx| match &cli.command {

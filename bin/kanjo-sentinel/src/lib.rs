@@ -146,7 +146,6 @@ fn read_key(path: &str) -> Result<[u8; 32], Box<dyn Error + Send + Sync>> {
 }
 
 /// Runs the `kanjo-sentinel` binary.
-#[must_use]
 pub fn main() -> ExitCode {
     if let Err(error) = kanjo_runtime::seal::claim() {
         eprintln!("error: {error}");

@@ -36,7 +36,6 @@ use kanjo_cli_kit::{settings, stability};
 use std::process::ExitCode;
 
 /// Runs the `kanjo-services` binary.
-#[must_use]
 pub fn main() -> ExitCode {
     let cli: Cli =
         settings::parse(stability::mark(Cli::command()), kanjo_runtime::settings::expand);

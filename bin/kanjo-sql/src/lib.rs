@@ -43,7 +43,6 @@ enum Command {
 }
 
 /// Runs the `kanjo-sql` binary. This crate sets the global allocator, because it limits the heap.
-#[must_use]
 pub fn main() -> ExitCode {
     let tree = stability::mark(Cli::command());
     let Cli { global, command } = settings::parse(tree, kanjo_runtime::settings::expand);

@@ -36,7 +36,6 @@ use kanjo_cli_operate::{
 use std::process::ExitCode;
 
 /// Runs the `kanjo` binary.
-#[must_use]
 pub fn main() -> ExitCode {
     if let Some(binary) = help::external(std::env::args_os()) {
         let Err(error) = binary.exec() else { return ExitCode::SUCCESS };

@@ -273,7 +273,15 @@ impl Fixture {
             RunningLedger { fixture: self, name: ledger, standalone, doubts_clock, members, lock };
         for node in nodes.iter().filter(|_| running.standalone.is_none()) {
             let client = admin_client(node);
-            wait("every member is ready", || client.get("/health/ready").is_ok());
+            let mut reason = None;
+            wait("every member is ready", || {
+                let latest = client.get("/health/ready").err().map(|error| error.to_string());
+                if let Some(new) = latest.as_ref().filter(|_| latest != reason) {
+                    eprintln!("{} is not ready: {new}", node.display());
+                }
+                reason = latest;
+                reason.is_none()
+            });
         }
         running
     }

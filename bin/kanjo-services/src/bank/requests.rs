@@ -369,7 +369,7 @@ fn print_request(request: &RequestView) {
             account.map(|item| &item.account),
         ),
         ("maker", request.maker.as_ref()),
-        ("approvals", Some(&approvals).filter(|_| *approvals_required > 0)),
+        ("approvals", (*approvals_required > 0).then_some(&approvals)),
         ("cancelled by", request.cancelled_by.as_ref()),
     ] {
         value.inspect(|value| say!("  {name:12}  {}", value.trim_end()));

@@ -62,9 +62,9 @@ pub struct InitArgs {
     /// of a key from 'kanjo key new'. By default an encrypted key file is generated.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
-    /// File with the passphrase of the generated key, which the server reads at every start. If it
-    /// does not exist, it gets a random one. By default, the passphrase is asked for.
-    #[arg(long, value_name = "FILE", conflicts_with = "key")]
+    /// File with the key's passphrase, which the server reads at every start. If it does not exist,
+    /// a generated key gets a random one. By default, the passphrase is asked for.
+    #[arg(long, value_name = "FILE")]
     new_passphrase_file: Option<PathBuf>,
     /// Serve TLS, with a certificate for this DNS name or IP address from the ledger's authority.
     /// Can be repeated.
@@ -103,6 +103,7 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         return Err(CliError::new("wrong_chain", message).hint("choose another --data"));
     }
     let settings = directory.settings()?;
+    check_key(ctx, &directory, &settings, args)?;
     let (public, user) = (settings.first_key(), settings.user(chain));
     let access = Access::Single(public);
     let treasury = WalletId::derive(chain, user, 0);
@@ -151,6 +152,34 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     })
 }
 
+/// Refuses a `--key` that the directory does not have, which would be ignored.
+fn check_key(
+    ctx: &Context,
+    directory: &Directory,
+    settings: &Settings,
+    args: &InitArgs,
+) -> CliResult {
+    let Some(given) = &args.key else { return Ok(()) };
+    let key = ctx.public_key(given)?;
+    if settings.all_keys().any(|it| it == key) {
+        return Ok(());
+    }
+    let message = format!("{} has a manager with another key", directory.path().display());
+    Err(CliError::new("wrong_key", message).hint("choose another --data, or omit --key"))
+}
+
+/// Refuses a local name that a user other than `user` has.
+fn check_name_is_free(session: &Session, name: &str, user: Option<UserId>) -> CliResult {
+    let Some(other) = session.book.users.get(name).filter(|other| Some(**other) != user) else {
+        return Ok(());
+    };
+    let message = format!("'{name}' is the local name of another user, {other}");
+    Err(CliError::new("name_taken", message).hint(
+        "if that is a manager whose directory is lost, pass its present key to 'kanjo \
+         wallets-manager init --key'; for a further manager, pass --name NAME",
+    ))
+}
+
 /// Creates the directory with its key.
 fn create(
     ctx: &Context,
@@ -175,6 +204,13 @@ fn create(
     if has_foreign_auth || entries.any(|it| !is_own(Path::new(&it.file_name()))) {
         return Err(CliError::file(path, "it is not empty").hint("choose another --data"));
     }
+    if args.key.is_none() && left.is_none() {
+        check_name_is_free(session, &args.name, None)?;
+    } else if let Some(file) = args.new_passphrase_file.as_ref().filter(|it| !it.exists()) {
+        return Err(
+            CliError::file(file, "it does not exist").hint("write the key's passphrase to it")
+        );
+    }
     private_dir(path)?;
     let uri = args.key.clone().filter(|key| key.starts_with(pkcs11::SCHEME));
     let (public_key, new_file) = match (&uri, &args.key, left) {
@@ -193,6 +229,7 @@ fn create(
     if args.key.is_some() {
         settings = ancestry(session, public_key)?.with(settings);
     }
+    check_name_is_free(session, &args.name, Some(settings.user(session.status.chain)))?;
     if let Some(key) = new_file {
         KeyStore::new(path).save(&key.renamed(&settings.key_name(public_key))?)?;
     }
@@ -257,10 +294,7 @@ fn register(
 
 /// Gives the manager's user and its treasury their local name.
 fn name_manager(ctx: &Context, session: &mut Session, name: &str, user: UserId) -> CliResult {
-    if let Some(other) = session.book.users.get(name).filter(|other| **other != user) {
-        let message = format!("'{name}' is the local name of another user, {other}");
-        return Err(CliError::new("name_taken", message).hint("repeat this with --name NAME"));
-    }
+    check_name_is_free(session, name, Some(user))?;
     let treasury = WalletId::derive(session.status.chain, user, 0);
     session.book = ctx.home.update_book(session.status.chain, |book| {
         book.add_account(name, user, Some(treasury));

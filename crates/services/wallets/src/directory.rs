@@ -109,7 +109,7 @@ impl Settings {
     }
 
     /// Returns every key that the manager has or had.
-    pub(crate) fn all_keys(&self) -> impl Iterator<Item = PublicKey> {
+    pub fn all_keys(&self) -> impl Iterator<Item = PublicKey> {
         self.former_keys.iter().copied().chain(self.held_keys())
     }
 

@@ -237,7 +237,7 @@ impl<'a> Accruals<'a> {
         let limits = Limits { read: ACCRUALS_TIMEOUT, ..Limits::default() };
         let page = self.session.client.limited(limits).accruals(&AccrualQuery {
             token: TokenRef::Number(self.token.id),
-            wallets: Some(names.join(",")).filter(|_| !wallets.is_empty()),
+            wallets: (!wallets.is_empty()).then(|| names.join(",")),
             category: self.category.clone().filter(|_| wallets.is_empty()),
             side: Some(self.side),
             from: period.first,

@@ -55,6 +55,17 @@ impl ManagerReport {
     fn fetch(name: String, data: PathBuf) -> Option<Self> {
         let unreachable =
             |error| vec![Problem::new("unreachable", format!("It does not answer: {error}"))];
+        if !data.exists() {
+            let message = format!(
+                "Its directory {} is gone. See 'kanjo wallets-manager init --help'.",
+                data.display()
+            );
+            return Some(Self {
+                name,
+                data,
+                problems: vec![Problem::new("no_directory", message)],
+            });
+        }
         let status = local_service(&data).ok()?.get_json::<ManagerStatus>("/v1/status");
         Some(Self { name, data, problems: status.map_or_else(unreachable, |it| it.problems) })
     }

@@ -265,8 +265,10 @@ impl Manager {
             event.external_id = party.external_id;
             event.balances = source.freeze.map(|_| self.balances(account.wallet)).transpose()?;
             event.customer = Some(self.customer_details(*account)?);
-        } else if source.kind == EventType::ClaimPaid {
-            event.external_id = event.payment.as_ref().and_then(PaymentDetails::external_id);
+        } else if event.external_id.is_none() {
+            // A repayment and a declined refund have the id of their payment.
+            let movement = event.refund.as_ref().or(event.payment.as_ref());
+            event.external_id = movement.and_then(PaymentDetails::external_id);
         }
         Ok(true)
     }

@@ -39,6 +39,9 @@ fn an_order_number_finds_the_declined_attempts_and_refunds_beside_the_payment() 
     ];
     assert_eq!(all, expected);
     assert_eq!(found(&app, "external_id=order-1&status=failed").len(), 2);
+    let events = app.get("events?limit=1000").ok()["events"].take();
+    let last = events.as_array().unwrap().last().unwrap();
+    assert_eq!([&last["type"], &last["external_id"]], ["refund.declined", "order-1"]);
 }
 
 #[test]

@@ -438,5 +438,5 @@ pub(super) fn set_modes(
         }
         all.extend(found.into_iter().map(|(table, _)| (table, name.clone())));
     }
-    dml::set_constraints(context, Some(all).filter(|_| !names.is_empty()), is_deferred)
+    dml::set_constraints(context, (!names.is_empty()).then_some(all), is_deferred)
 }

@@ -21,6 +21,7 @@ use kanjo_api::payments::labelled_item;
 use kanjo_mvcc::{LogError, LogSource, SearchBatch};
 use kanjo_sql_engine::catalog::{IndexScan, KeyRange, TableSchema};
 use kanjo_sql_types::{Datum, Environment};
+use kanjo_types::Record;
 use kanjo_types::TransactionId;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::record::{RowKey, Table};
@@ -225,6 +226,14 @@ fn heirs(entry: &Entry, external_ids: &BTreeSet<String>) -> Result<Vec<Term<'sta
     Ok(items.chain([Term::Original(id)]).collect())
 }
 
+/// Returns terms that cover the repayments of a reversal's claims, which have none of their own.
+fn debtors(entry: &Entry) -> impl Iterator<Item = Term<'static>> {
+    entry.rows.iter().filter_map(|row| match &row.record {
+        Record::Claim(claim) => Some(Term::Payer(claim.debtor)),
+        _ => None,
+    })
+}
+
 /// Returns the terms of a condition together with those of all transactions up to `newest` that
 /// inherit its external ids. Returns `None` if they are too many, or if the index has a gap.
 fn with_heirs(
@@ -250,6 +259,7 @@ fn with_heirs(
                 for entry in block.entries.iter().filter(is_found) {
                     let heirs = heirs(entry, &external_ids)?.into_iter().map(Term::digest);
                     new.extend(heirs.filter(|term| terms.insert(*term)));
+                    terms.extend(debtors(entry).map(Term::digest));
                 }
             }
             from = batch.heights.1 + 1;

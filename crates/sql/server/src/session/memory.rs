@@ -52,7 +52,7 @@ impl SessionMemory {
         }
         let more = pooled(after) - pooled(before);
         let fits = |sum: usize| sum.checked_add(more).filter(|sum| *sum <= self.pool_bytes_max);
-        if more > 0 && self.pool.fetch_update(Relaxed, Relaxed, fits).is_err() {
+        if more > 0 && self.pool.try_update(Relaxed, Relaxed, fits).is_err() {
             return refuse(format!("The limit for all sessions is {} bytes.", self.pool_bytes_max));
         }
         self.used.store(after, Relaxed);

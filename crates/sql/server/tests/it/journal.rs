@@ -463,6 +463,25 @@ pub fn capture_split_and_request(history: &History) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_order_number_finds_the_repayment_of_its_reversal() {
+    let (history, token) = (History::start(), GBP);
+    let order = label(LabelTarget::Operation(0), "order-1", "food");
+    let paid = history.run(BOB, [history.pay(BOB, CAROL, 9_000), order]);
+    history.run(CAROL, [history.pay(CAROL, ALICE, 8_000)]);
+    let evidence = history.client.evidence(paid).unwrap();
+    let payments = evidence.reversible(token).iter().map(|it| it.0.into()).collect();
+    history.run(ALICE, [action(AdminAction::reversal(token, payments), vec![evidence])]);
+    let to = history.wallets[CAROL];
+    history.run(ALICE, [Operation::Issue { token, to, amount: Amount(1_000) }]);
+    let sql = history.node.connect("alice").await;
+    let claim = one(&sql, "SELECT id FROM claims").await.parse().unwrap();
+    history.run(CAROL, [Operation::SettleClaim { claim }]);
+    let sql = history.node.connect("alice").await;
+    let kinds = "SELECT kind FROM movements WHERE external_id = 'order-1' AND kind <> 'fee' ORDER BY height";
+    assert_eq!(lines(&sql, kinds).await, ["payment", "reversal", "claim"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn captures_parts_of_splits_and_paid_requests_are_payments() {
     let history = History::start();
     capture_split_and_request(&history);

@@ -117,9 +117,17 @@ fn the_key_from_a_rotation_and_the_ledger_rebuild_a_lost_directory() {
     }
     process.terminate();
     std::fs::remove_dir_all(bank.dev.dir.path().join("a")).unwrap();
-    let init =
-        format!("wallets-manager init --data again --ledger kanjo-dev --key third {options}");
-    assert_eq!(bank.run(&init)["sent"], Value::Null);
+    assert_eq!(
+        each(&kanjo(&bank.dev, "status")["managers"][0]["problems"], "code"),
+        json!(["no_directory"])
+    );
+    let init = format!("wallets-manager init --data again --ledger kanjo-dev {options}");
+    // Neither attempt leaves anything behind that the right key would stumble over.
+    assert_eq!(bank.fail(&init)["error"]["code"], "name_taken");
+    assert_eq!(bank.fail(&format!("{init} --key second"))["error"]["code"], "name_taken");
+    assert_eq!(bank.run(&format!("{init} --key third"))["sent"], Value::Null);
+    bank.run(&format!("key new fourth {options}"));
+    assert_eq!(bank.fail(&format!("{init} --key fourth"))["error"]["code"], "wrong_key");
     let (_process, app) = bank.serve("again", &bank.dev.api);
     let key = std::fs::read_to_string(bank.dev.dir.path().join("again/api.key")).unwrap();
     let app = App { key: key.trim().into(), ..app };

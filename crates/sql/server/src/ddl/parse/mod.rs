@@ -257,7 +257,7 @@ fn index(parser: &mut Parser, is_unique: bool) -> Result<NewIndex> {
     let included = parser
         .after("include", |parser| parser.parenthesized_list(Parser::identifier))?
         .unwrap_or_default();
-    let unique = Some(table::nulls_distinct(parser)).filter(|_| is_unique);
+    let unique = is_unique.then_some(table::nulls_distinct(parser));
     table::storage(parser)?;
     let predicate = parser.after("where", Parser::expression)?;
     Ok(NewIndex {

@@ -35,7 +35,7 @@ impl Reservation {
             (bytes / STEP_BYTES * STEP_BYTES).saturating_sub(self.bytes.load(Ordering::Relaxed));
         let Some(memory) = self.memory.get().filter(|_| more > 0) else { return Ok(()) };
         let grown = |used: usize| used.checked_add(more).filter(|used| *used <= memory.bytes_max);
-        if memory.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err() {
+        if memory.used_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err() {
             let message = format!(
                 "uncommitted changes and locks exceed the limit of {} MiB",
                 memory.bytes_max >> 20
