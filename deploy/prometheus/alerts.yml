@@ -237,3 +237,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has parked events that a webhook keeps refusing"
           runbook: docs/operating/alerts.md#kanjoeventsparked
+      - alert: KanjoSettingsNotShared
+        expr: kanjo_wallets_settings_failing == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The Wallets Manager {{ $labels.instance }} cannot share its settings"
+          runbook: docs/operating/alerts.md#kanjosettingsnotshared

@@ -427,6 +427,8 @@ tests:
         values: 1 1 0x6
       - series: 'kanjo_wallets_webhook_parked{job="kanjo-wallets", instance="m"}'
         values: 0 0 1x6
+      - series: 'kanjo_wallets_settings_failing{job="kanjo-wallets", instance="m"}'
+        values: 1x8
       - series: 'kanjo_events_failing{job="kanjo-events", instance="r"}'
         values: 1x8
     promql_expr_test:
@@ -436,3 +438,4 @@ tests:
         exp_samples:
           - { labels: '{alertname="KanjoEventsFailing", instance="r"}', value: 1 }
           - { labels: '{alertname="KanjoEventsParked", instance="m"}', value: 1 }
+          - { labels: '{alertname="KanjoSettingsNotShared", instance="m"}', value: 1 }

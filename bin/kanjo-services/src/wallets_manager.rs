@@ -14,7 +14,7 @@ use kanjo_cli_kit::say;
 use kanjo_cli_kit::server::{AccessArgs, LimitArgs, bind_near, log_as_child, log_to_stderr};
 use kanjo_cli_kit::shutdown::ShutdownSignal;
 use kanjo_client::keys::{KeyFile, Passphrase};
-use kanjo_custody::parse_limit;
+use kanjo_custody::{Limits, parse_limit};
 use kanjo_runtime::settings::ConfigArg;
 use kanjo_wallets::directory::{ANY_CLIENT, Directory, KEY_NAME, KeyEntry, client_of};
 use kanjo_wallets::{Config, Keyring, KeyringError, Server, StartError};
@@ -115,7 +115,8 @@ pub struct ServeArgs {
 #[command(after_help = "Example:\n  \
     kanjo wallets-manager limit shop --data ./manager --payment-max JPY=5000 --daily-max JPY=900000\n\n\
     Payments, holds, refunds, top-ups and withdrawals all count. A limit that you do not name stays\n\
-    as it is. A running manager applies the change at once.")]
+    as it is. The process of this directory applies the change at once, and the others within a\n\
+    second. A daily limit holds for all processes together.")]
 #[command(group = clap::ArgGroup::new("change").multiple(true).requires("client"))]
 pub struct SigningLimitArgs {
     /// Name of the client's API key, or '*' for each client that has no limits of its own.
@@ -133,6 +134,9 @@ pub struct SigningLimitArgs {
     /// Remove the client's own limits.
     #[arg(long, group = "change", conflicts_with_all = ["payment_max", "daily_max"])]
     remove: bool,
+    /// Exempt the client from all limits, also from those of '*'.
+    #[arg(long, group = "change", conflicts_with_all = ["payment_max", "daily_max", "remove"])]
+    unlimited: bool,
 }
 
 /// Runs `kanjo wallets-manager`.
@@ -256,7 +260,10 @@ fn limit(ctx: &Context, args: &SigningLimitArgs) -> CliResult {
             if client != ANY_CLIENT && !credentials.any(|it| client_of(&it.name) == client) {
                 note(&format!("warning: this directory has no API key named '{client}' yet"));
             }
-            directory.update(|it| it.set_limits(client, &args.payment_max, &args.daily_max))?
+            directory.update(|it| match args.unlimited {
+                true => drop(it.limits.insert(client.to_owned(), Limits::default())),
+                false => it.set_limits(client, &args.payment_max, &args.daily_max),
+            })?
         }
     };
     ctx.output(&settings.limits, || {

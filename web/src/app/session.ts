@@ -1,5 +1,5 @@
 /**
- * What the browser remembers: the pinned ledger and the API key.
+ * What the browser remembers: the pinned ledger and the API keys.
  *
  * The pin changes only on first use or by the viewer's decision, never because a node says so.
  */
@@ -20,10 +20,13 @@ export interface Pin {
 export interface Session {
   pin: Pin | null;
   apiKey: string | null;
+  /** A second key, for a Wallets Manager that does not admit `apiKey`. It ends with that one. */
+  managerKey: string | null;
 }
 
 const PIN = "kanjo.pin";
 const API_KEY = "kanjo.api-key";
+const MANAGER_KEY = "kanjo.manager-key";
 
 function readPin(): Pin | null {
   try {
@@ -37,12 +40,15 @@ function readPin(): Pin | null {
 const read = (): Session => ({
   pin: readPin(),
   apiKey: sessionStorage.getItem(API_KEY) ?? localStorage.getItem(API_KEY),
+  managerKey: sessionStorage.getItem(MANAGER_KEY),
 });
 
 let session = read();
 const listeners = new Set<() => void>();
 
 function reload(): void {
+  // Whoever signs in next, also in another tab, must not act under the previous viewer's name.
+  if (read().apiKey !== session.apiKey) sessionStorage.removeItem(MANAGER_KEY);
   session = read();
   listeners.forEach((listener) => listener());
 }
@@ -74,5 +80,12 @@ export function pinOf(json: unknown, source: Pin["source"]): Pin {
 export function setApiKey(key: string | null, isRemembered = false): void {
   for (const storage of [localStorage, sessionStorage]) storage.removeItem(API_KEY);
   if (key) (isRemembered ? localStorage : sessionStorage).setItem(API_KEY, key);
+  reload();
+}
+
+/** Sets or removes the second key. It ends with the tab. */
+export function setManagerKey(key: string | null): void {
+  if (key) sessionStorage.setItem(MANAGER_KEY, key);
+  else sessionStorage.removeItem(MANAGER_KEY);
   reload();
 }

@@ -1,12 +1,12 @@
 /**
- * The Wallets Manager that the server names. The viewer calls it directly, with an API key of its
- * own that ends with the tab, so no key that signs for customers is ever in the browser.
+ * The Wallets Manager that the server names. The viewer calls it directly, with the API key that it
+ * has signed in with, so no key that signs for customers is ever in the browser.
  */
 
+import { setManagerKey, useSession } from "@/app/session";
 import { Loaded } from "@/components";
 import { KanjoError } from "@kanjo/sdk";
 import { Button, PasswordInput, Stack } from "@mantine/core";
-import { useSessionStorage } from "@mantine/hooks";
 import { useMutation, useQuery } from "@tanstack/react-query";
 import type { ReactNode } from "react";
 import { useT } from "./messages";
@@ -78,30 +78,55 @@ function SignIn({ url, onDone }: { url: string; onDone: (apiKey: string) => void
 interface Props {
   /** What to show if there is no manager. */
   otherwise: ReactNode;
-  /** Wraps the form that asks for the viewer's API key. */
+  /** Wraps the form that asks for a second API key. */
   frame: (form: ReactNode) => ReactNode;
   children: (call: Call) => ReactNode;
 }
 
-/** Shows its children once the viewer has signed in at the manager. */
-export function WithManager({ otherwise, frame, children }: Props) {
-  const t = useT();
-  const [apiKey, setApiKey] = useSessionStorage({
-    key: "kanjo.manager-key",
-    defaultValue: "",
-    getInitialValueInEffect: false,
+/** Returns whether the manager admits the key. It is asked once, because refusals raise an alert. */
+const useAdmission = (url: string, apiKey: string | null) =>
+  useQuery({
+    queryKey: ["manager-admits", url, apiKey],
+    async queryFn() {
+      if (!apiKey) return false;
+      // Any other failure is shown by the request that the viewer then makes.
+      const failure = await caller(url, apiKey)("webhooks").catch((error: unknown) => error);
+      return !(failure instanceof ManagerError && [401, 403].includes(failure.status));
+    },
+    staleTime: Infinity,
   });
-  const signedIn = (url: string) => (
+
+function Admitted({ url, frame, children }: { url: string } & Omit<Props, "otherwise">) {
+  const [t, { apiKey, managerKey }] = [useT(), useSession()];
+  const withSecondKey = (key: string) => (
     <>
-      {children(caller(url, apiKey))}
-      <Button variant="subtle" color="gray" size="compact-sm" onClick={() => setApiKey("")}>
+      {children(caller(url, key))}
+      <Button variant="subtle" color="gray" size="compact-sm" onClick={() => setManagerKey(null)}>
         {t("manager.signOut")}
       </Button>
     </>
   );
+  const otherwise = () => (managerKey ? withSecondKey(managerKey) : frame(<SignIn url={url} onDone={setManagerKey} />));
+  return (
+    <Loaded query={useAdmission(url, apiKey)}>
+      {(isAdmitted) => (isAdmitted && apiKey ? children(caller(url, apiKey)) : otherwise())}
+    </Loaded>
+  );
+}
+
+/** Shows its children if the manager admits the viewer. */
+export function WithManager({ otherwise, frame, children }: Props) {
   return (
     <Loaded query={useManagerUrl()}>
-      {(url) => (!url ? otherwise : apiKey ? signedIn(url) : frame(<SignIn url={url} onDone={setApiKey} />))}
+      {(url) =>
+        url ? (
+          <Admitted url={url} frame={frame}>
+            {children}
+          </Admitted>
+        ) : (
+          otherwise
+        )
+      }
     </Loaded>
   );
 }

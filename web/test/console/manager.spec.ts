@@ -6,7 +6,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { type DevNode, expect, inspect, test } from "../support";
-import { button, switchToJapanese } from "./helpers";
+import { button, signIn, switchToJapanese } from "./helpers";
 
 test.use({ flags: ["--wallets", "127.0.0.1:0"] });
 
@@ -21,7 +21,7 @@ async function openAccounts(node: DevNode) {
   await node.rest("top-ups", { customer: "buyer", token: "USD", amount: "100.00" });
 }
 
-async function signIn(page: Page, key: string) {
+async function giveSecondKey(page: Page, key: string) {
   await page.getByLabel("Your API key for the Wallets Manager").fill(key);
   await button(page, "Use this key").click();
 }
@@ -43,9 +43,9 @@ test("a clerk finds a payment on the first page, and refunds it with its own API
   await rows(page, "Latest payments").getByRole("link", { name: "Payment" }).first().click();
   await page.getByLabel("Amount (optional)").fill("2.50");
   await button(page, "Review refund").click();
-  await signIn(page, node.read("auth/admin.key"));
+  await giveSecondKey(page, node.read("auth/admin.key"));
   await expect(page.getByRole("alert")).toBeVisible();
-  await signIn(page, key);
+  await giveSecondKey(page, key);
   await expect(button(page, "Refund now")).toBeVisible();
   await inspect(page, "console-manager-refund");
   // The manager refunds, but its answer is lost. The second click must not refund again.
@@ -56,6 +56,28 @@ test("a clerk finds a payment on the first page, and refunds it with its own API
   await expect(rows(page, "Timeline")).toHaveText([/Paid.*12.50/, /Refunded.*2.50/]);
   expect((await node.rest(`payments/${id}`)).refunded).toBe("2.50");
   expect(JSON.stringify(await node.cli("wallets-manager", "audit", "--data", data))).toContain("clerk");
+});
+
+test("a clerk signs in once, and revoking that key ends its refunds", async ({ page, node }) => {
+  await openAccounts(node);
+  const { id, transaction_id } = await node.rest("payments", { ...terms, amount: "12.50" });
+  const places = ["--data", node.data, "--manager", join(node.data, "wallets")];
+  const { key } = await node.cli("api-key", "create", "ann", ...places, "--scope", "submit,read-all");
+  await page.goto("/#/console");
+  await signIn(page, key);
+  await rows(page, "Latest payments").getByRole("link", { name: "Payment" }).first().click();
+  await page.getByLabel("Amount (optional)").fill("2.50");
+  await button(page, "Review refund").click();
+  const refund = page.waitForRequest((it) => it.method() === "POST" && it.url().endsWith("/v1/refunds"));
+  await button(page, "Refund now").click();
+  await expect(rows(page, "Timeline")).toHaveText([/Paid.*12.50/, /Refunded.*2.50/]);
+  expect((await node.rest(`payments/${id}`)).refunded).toBe("2.50");
+
+  await page.goto("about:blank");
+  await node.cli("api-key", "revoke", "ann", "--data", node.data);
+  const url = new URL(`/v1/transactions/${transaction_id}`, (await refund).url());
+  const status = async () => (await fetch(url, { headers: { authorization: `Bearer ${key}` } })).status;
+  await expect.poll(status).toBe(401);
 });
 
 test("a parked event is shown with its failure, and is delivered on request", async ({ page, node }) => {
@@ -69,7 +91,7 @@ test("a parked event is shown with its failure, and is delivered on request", as
   await node.rest("payments", { ...terms, amount: "12.50" });
   await page.goto("/#/console");
   await page.getByRole("link", { name: "Webhooks" }).click();
-  await signIn(page, node.read("wallets/api.key"));
+  await giveSecondKey(page, node.read("wallets/api.key"));
   await expect(rows(page, "Parked events")).toHaveText([/payment.succeeded.*Failed.*500/], { timeout: 60_000 });
   await inspect(page, "console-webhooks");
   status = 204;

@@ -24,6 +24,7 @@ mod payment_file;
 pub mod prepare;
 mod report;
 mod rotation;
+mod routes;
 pub mod sql;
 mod zones;
 
@@ -88,6 +89,12 @@ pub enum BenchCommand {
         Starts a node and a Wallets Manager, creates the customers, and times\n\
         'kanjo wallets-manager rotate-key'. Every payment must succeed meanwhile.")]
     Rotation(rotation::RotationArgs),
+    /// Time each route of a Wallets Manager, on a small ledger and on a large one.
+    #[command(after_help = "Example:\n  kanjo bench routes\n  \
+        kanjo bench routes --customers 1000000 --payments 1000000 --json\n\n\
+        Starts a node and a Wallets Manager, and makes one request at a time. It then\n\
+        adds the customers and a merchant's payments, and makes the same requests again.")]
+    Routes(routes::RoutesArgs),
     /// Benchmark SQL over the PostgreSQL wire protocol, side by side with a PostgreSQL server.
     #[command(after_help = "Example:\n  kanjo bench sql\n  \
         kanjo bench sql --rows 100000 --seconds 1 --json\n\n\
@@ -172,6 +179,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Join(args) => join::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
         BenchCommand::Rotation(args) => rotation::run(ctx, args),
+        BenchCommand::Routes(args) => routes::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
         BenchCommand::Zones(args) => zones::run(ctx, args),
     }

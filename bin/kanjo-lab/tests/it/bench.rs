@@ -95,6 +95,16 @@ fn the_rotation_benchmark_rotates_every_customer() {
     assert_eq!(json["customers"], 40, "{json:#}");
 }
 
+/// The benchmark fails unless every request has the expected status.
+#[test]
+fn the_routes_benchmark_times_both_ledgers() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sizes = ["--customers", "110", "--payments", "110", "--rounds", "1"];
+    let json = bench(dir.path(), &[&["routes"][..], &sizes].concat());
+    let requests = json["requests"].as_array().expect("a list");
+    assert!(requests.iter().any(|it| it["request"] == "POST /v1/payments (repeat)"), "{json:#}");
+}
+
 /// The benchmark fails unless every order is settled once and the mirrors agree.
 #[test]
 fn the_zones_benchmark_delivers_every_order() {

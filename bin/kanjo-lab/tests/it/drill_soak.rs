@@ -15,7 +15,7 @@ fn all_features_stay_exact_under_kills_partitions_and_bit_flips() {
     assert!(output.status.success() && json["ok"] == true, "{progress}\n{json:#}");
 
     let text = std::fs::read_to_string(&report).expect("the report");
-    for (picture, lines) in [("soak-latency.svg", 3), ("soak-memory.svg", 13), ("soak-disk.svg", 9)]
+    for (picture, lines) in [("soak-latency.svg", 3), ("soak-memory.svg", 14), ("soak-disk.svg", 9)]
     {
         let drawn = std::fs::read_to_string(report.with_file_name(picture)).expect("a chart");
         assert!(text.contains(picture), "{text}");

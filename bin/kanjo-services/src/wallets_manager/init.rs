@@ -130,7 +130,11 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     }
     ctx.home.add_manager(chain, treasury, directory.path())?;
     if own.is_empty() {
-        add_api_key(own, FIRST_CLIENT, &FIRST_SCOPES, &key_file)?;
+        // A lost directory has shared a key of the plain name, and names are never reused.
+        let successor = format!("{FIRST_CLIENT}@{}", kanjo_auth::now_ms() / 1_000);
+        let is_rebuilt = is_registered && args.key.is_some();
+        let name = if is_rebuilt { &successor } else { FIRST_CLIENT };
+        add_api_key(own, name, &FIRST_SCOPES, &key_file)?;
     }
     if let Some(ledger) = &args.ledger {
         enroll(&directory, ledger, args, is_attached)?;

@@ -31,7 +31,7 @@ const FAILURES_SHOWN: usize = 50;
     kanjo wallets-manager rotate-key --data ./manager --new-key manager-2\n  \
     kanjo wallets-manager rotate-key --data ./copy --new-key manager-2 --prepare\n\n\
     Back the new key up. With several processes, first run --prepare in every copy of the\n\
-    directory, and then the command itself in every copy. If it is interrupted, run it again.\n\
+    directory, and then the command itself in one of them. If it is interrupted, run it again.\n\
     The exit code is 0 only if the manager no longer needs the old key. The credential for the\n\
     nodes needs the scopes submit and read-all.")]
 pub struct RotateKeyArgs {
@@ -155,6 +155,7 @@ fn rotation_error(error: RotationError) -> CliError {
             error.into()
         }
         RotationError::Proof(error) => untrusted(error),
+        RotationError::Sharing(_) => CliError::new("settings_not_shared", error),
         RotationError::Locked(_) => CliError::new("locked", error),
         RotationError::Build(_) | RotationError::Custody(_) | RotationError::KeyUnavailable(_) => {
             CliError::new("signing_unavailable", error)

@@ -20,7 +20,7 @@ use std::path::PathBuf;
     kanjo wallets-manager webhook shop --url https://shop.example/hook --data ./manager\n  \
     kanjo wallets-manager webhook erp --url https://erp.example --type 'hold.*' --data ./manager\n  \
     kanjo wallets-manager webhook --data ./manager\n\n\
-    A running manager applies the change within a second. A webhook that exists keeps its secret\n\
+    All processes apply the change within a second or two. A webhook that exists keeps its secret\n\
     and its cursor, and gets all other settings anew. 'kanjo events' has the commands for its\n\
     secret and its parked events; their files are in DIR/webhooks/NAME.")]
 #[command(group = clap::ArgGroup::new("change").requires("name"))]
@@ -138,7 +138,7 @@ fn list(ctx: &Context, directory: &Directory) -> CliResult {
     let (mut json, mut table) = (Vec::new(), Table::new(&titles.map(|it| (it, Align::Left))));
     for webhook in Webhook::all(directory).map_err(webhook_error)? {
         let settings = webhook.settings().map_err(webhook_error)?;
-        let receiver = webhook.destination(&settings).map_err(webhook_error)?.origin().to_owned();
+        let receiver = settings.endpoint.origin().unwrap_or_default();
         let cursor = Cursor::read(&webhook.cursor_file()).map_err(relay_error)?;
         let after = cursor.map_or(settings.after, |it| it.after);
         let (name, parked) = (webhook.name(), webhook.parked().ids().map_err(relay_error)?.len());

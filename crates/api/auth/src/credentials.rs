@@ -50,7 +50,8 @@ pub enum Scope {
     Replicate,
     /// Read metrics.
     Monitor,
-    /// Administer a node. At a Wallets Manager: order freezes and chargebacks, and replay webhooks.
+    /// Administer a node. At a Wallets Manager: order freezes and chargebacks, and manage API keys
+    /// and webhooks.
     Administer,
     /// Make requests on behalf of other clients.
     Proxy,

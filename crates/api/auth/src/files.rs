@@ -3,6 +3,7 @@
 //! ```text
 //! DATA/auth/credentials.json   the clients' and services' credentials: hashes, scopes, expiry
 //! DATA/auth/known-credentials.json   those, and all that the server has learned since
+//! DATA/auth/shared-settings.log   the shared settings of Wallets Managers
 //! DATA/auth/tls.crt, tls.key   the server's certificate; TLS is on if they exist
 //! DATA/auth/ca.crt             the certificate authority of the other servers
 //! DATA/auth/ca.key             its key, only where certificates are issued
@@ -225,6 +226,7 @@ impl AuthDir {
     paths! {
         credentials = "credentials.json";
         known_credentials = "known-credentials.json";
+        shared_settings = "shared-settings.log";
         certificate = "tls.crt";
         certificate_key = "tls.key";
         ca = "ca.crt";

@@ -23,7 +23,7 @@ use crate::session::{self, SIGN_IN_PATH, Session, Token};
 use crate::store::{CredentialStore, Index};
 use crate::tls::{ServerTls, certificate_fingerprint};
 use crate::{ApiKey, AuthDir, AuthError, ClientAuth, Denial, ON_BEHALF_OF_HEADER, Principal};
-use crate::{Scope, Scopes, challenge, origin, url_token};
+use crate::{Scope, Scopes, challenge, origin, shared_settings, url_token};
 use http::request::Parts;
 use http::{HeaderValue, header};
 use kanjo_limits::ClientId;
@@ -123,6 +123,8 @@ impl Claim {
 #[derive(Debug)]
 pub struct Gate {
     pub(crate) store: CredentialStore,
+    /// Empty, except at a node.
+    pub(crate) shared_settings: shared_settings::Store,
     /// The node's own keys, which are not in the credentials file.
     local: Vec<Credential>,
     tls: Option<ServerTls>,
@@ -187,6 +189,7 @@ impl Gate {
         let service = dir.map(ClientAuth::service).transpose()?.unwrap_or_default();
         let gate = Self {
             store: CredentialStore::open(credentials, dir.map(AuthDir::known_credentials))?,
+            shared_settings: shared_settings::Store::default(),
             local: Vec::new(),
             tls: tls.transpose()?,
             hosts: config.hosts.clone(),
@@ -221,6 +224,7 @@ impl Gate {
     ) -> Result<Self, AuthError> {
         let dir = AuthDir::create(data)?;
         let mut gate = Self::load(Some(&dir), listen, config)?;
+        gate.shared_settings = shared_settings::Store::open(dir.shared_settings())?;
         let sql = [Scope::Submit, Scope::Replicate];
         let admin = [Scope::Submit, Scope::Replicate, Scope::Monitor, Scope::Administer];
         gate.add_local_key("admin", &dir.admin_key(), &admin)?;
@@ -334,6 +338,9 @@ impl Gate {
     fn save_credentials(&self) {
         // Both report their own errors.
         let _ = (self.credentials(), self.store.save());
+        self.shared_settings.expire(crate::now_ms());
+        // The next update gets this error too, and reports it.
+        let _ = self.shared_settings.save();
     }
 
     /// Returns the configuration for accepting TLS connections, if the server has a certificate.
@@ -403,6 +410,15 @@ impl Gate {
         let index = self.credentials()?;
         let start = index.set.all().partition_point(|it| it.name.as_str() <= after);
         Ok(index.set.all().iter().skip(start).take(limit).cloned().collect())
+    }
+
+    /// Checks that a client which was admitted earlier has not been revoked since.
+    ///
+    /// # Errors
+    /// Returns the [`Denial`] that a new request would get.
+    pub fn check_still_active(&self, client: &Principal) -> Result<(), Denial> {
+        let Some(name) = client.name() else { return Ok(()) };
+        self.credentials()?.set.named(name).map_or(Ok(()), check_active)
     }
 
     /// Returns the directory of the audit log, if the server has one.
@@ -492,7 +508,7 @@ impl Gate {
         let client = caller.client_in(header.as_bytes()).ok_or_else(refusal)?;
         match client.name() {
             // The proxy has authenticated its client, but may not have learned of a revocation yet.
-            Some(name) => self.credentials()?.set.named(name).map_or(Ok(()), check_active)?,
+            Some(_) => self.check_still_active(&client)?,
             None if self.admits_anonymous() => {}
             None => return Err(Denial::NoCredential),
         }
@@ -669,7 +685,7 @@ impl Pass {
     }
 
     fn record_access(&mut self, status: Option<u16>) {
-        // Probes, and the polls of replicas and gateways, would soon displace all other lines.
+        // Probes, and the polls of replicas and services, would soon displace all other lines.
         let is_service = self.principal.has(Scope::Proxy) || self.principal.has(Scope::Replicate);
         let polls = ["GET /v1/feed/tip", "GET /v1/cluster"].contains(&self.line.as_str())
             || self
@@ -677,7 +693,9 @@ impl Pass {
                 .strip_prefix("GET ")
                 .is_some_and(|it| it.starts_with(crate::routes::CREDENTIAL_CHANGES_PATH))
             || self.principal.name() == Some("local-sql") && self.line.starts_with("GET /v1/feed/");
-        let is_routine = self.right == Right::Open || is_service && polls;
+        let target = self.line.split_once(' ').map_or("", |(_, target)| target);
+        let is_sharing = status == Some(200) && target.starts_with(shared_settings::PATH);
+        let is_routine = self.right == Right::Open || is_service && polls || is_sharing;
         if !std::mem::replace(&mut self.is_recorded, true) && !is_routine {
             self.gate.record(|recorder| recorder.access(&self.principal, &self.line, status));
         }

@@ -38,6 +38,7 @@ mod proxies;
 mod recorder;
 pub mod routes;
 pub mod session;
+pub mod shared_settings;
 mod store;
 mod tls;
 pub mod url_token;

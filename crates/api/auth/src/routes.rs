@@ -177,6 +177,8 @@ route_table! {
         get "/v1/cluster/tables" READ_ALL => cluster::tables,
         get "/v1/cluster/memberships/{epoch}" PUBLIC => cluster::membership,
         get "/v1/cluster/credentials" PROXY => credentials::changes,
+        get "/v1/shared-settings" READ_ALL => shared_settings::list,
+        post "/v1/shared-settings" READ_ALL => shared_settings::update,
         post "/v1/cluster/submissions" FORWARD => forward::stream,
         post "/v1/cluster/leave" ADMINISTER => cluster::leave,
         get "/v1/relay/{client}/backlog" READ_OWN => relay::backlog,

@@ -107,7 +107,7 @@ impl Index {
     }
 
     /// Returns the credentials that have changed after the change `number`, oldest change first.
-    fn changed_after(&self, number: u64) -> Vec<(u64, &Credential)> {
+    pub(crate) fn changed_after(&self, number: u64) -> Vec<(u64, &Credential)> {
         if number >= self.last_change {
             return Vec::new();
         }
@@ -212,7 +212,7 @@ pub(crate) struct CredentialStore {
     source: Option<PathBuf>,
     /// The file that this server writes.
     known: Option<PathBuf>,
-    run: u64,
+    pub run: u64,
     loaded: Mutex<Loaded>,
     /// Whether the last attempt to write `known` has failed. It is locked during each attempt.
     has_failed: Mutex<bool>,
@@ -233,7 +233,7 @@ impl CredentialStore {
             is_dirty: false,
         };
         loaded.load(&read(source.as_deref())?, drop);
-        let run = getrandom::u64().map_err(|_| AuthError::Randomness)?;
+        let run = getrandom::u64().map_err(|_| AuthError::Randomness)? >> 1;
         Ok(Self { source, known, run, loaded: Mutex::new(loaded), has_failed: Mutex::new(false) })
     }
 

@@ -54,6 +54,7 @@ mod prover;
 mod records;
 mod relay;
 mod service;
+mod shared_settings;
 mod sql;
 mod stream;
 mod submit;

@@ -3,17 +3,17 @@
 use crate::key::SigningKey;
 use crate::pkcs11::Pkcs11Error;
 use crate::policy::{Assessment, Limits, PolicyError, TokenLookup};
-use crate::spending::{DailyTotals, Spending};
+use crate::signatures::sign_together;
+use crate::spending::{Amounts, DailyTotals, Spending};
 use kanjo_auth::audit::reader::{AuditError, AuditReader};
-use kanjo_auth::audit::signing::{DAY_MS, SignedEntry};
+use kanjo_auth::audit::signing::{DAY_MS, SignedEntry, TokenAmount};
 use kanjo_auth::audit::writer::{AuditEvent, AuditLog, Durability, WriteTimeout};
 use kanjo_auth::now_ms;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::{Hash, KeySignature, SignedTransaction, TransactionBody};
+use kanjo_types::{Amount, SignedTransaction, TransactionBody};
 use parking_lot::Mutex;
-use std::collections::btree_map::{BTreeMap, Entry};
-use std::iter::{once, repeat};
 use std::path::Path;
+use std::sync::Arc;
 
 /// The party for whom a transaction is signed: a SQL role or a client of the Wallets Manager.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +34,7 @@ pub struct SigningRequest<'a> {
     /// many users it stands for.
     pub party_keys: &'a [&'a SigningKey],
     /// The transaction.
-    pub body: TransactionBody,
+    pub body: &'a TransactionBody,
     /// What it counts for in the role's limits.
     pub assessment: &'a Assessment,
     /// The tokens that it pays in. This must not block.
@@ -52,10 +52,22 @@ pub enum CustodyError {
     Policy(#[from] PolicyError),
     /// The token that holds the key failed.
     #[error(transparent)]
-    Key(#[from] Pkcs11Error),
+    Key(#[from] Arc<Pkcs11Error>),
     /// The signature could not be logged, and was discarded.
     #[error(transparent)]
     Audit(#[from] WriteTimeout),
+}
+
+/// The share of a transaction in its role's daily total, before it is signed.
+#[derive(Debug)]
+pub struct Reservation(Spending);
+
+impl Reservation {
+    /// Returns the day whose total it is part of, in days since 1970-01-01 UTC.
+    #[must_use]
+    pub fn day(&self) -> u64 {
+        self.0.day()
+    }
 }
 
 /// The share of a signed transaction in its role's daily total. Dropping it keeps the amounts
@@ -71,6 +83,12 @@ impl Charge {
     #[must_use]
     pub fn transaction(&self) -> kanjo_types::TransactionId {
         self.entry.transaction
+    }
+
+    /// Returns the day whose total it is part of, in days since 1970-01-01 UTC.
+    #[must_use]
+    pub fn day(&self) -> u64 {
+        self.spending.day()
     }
 }
 
@@ -141,7 +159,13 @@ impl Custodian {
         token_of: TokenLookup<'_>,
     ) -> Signing {
         let assessment = &Assessment::of(&body.operations);
-        self.sign_assessed(SigningRequest { role, party_keys: &[], body, assessment, token_of })
+        self.sign_assessed(SigningRequest {
+            role,
+            party_keys: &[],
+            body: &body,
+            assessment,
+            token_of,
+        })
     }
 
     /// Checks that the role with this name and these limits could have a transaction signed now.
@@ -166,15 +190,57 @@ impl Custodian {
     /// # Errors
     /// See [`Custodian::sign`].
     pub fn sign_assessed(&self, request: SigningRequest<'_>) -> Signing {
-        guaranteed(self.sign_all([request]).pop(), "each request has a result")
+        let reservation = self.reserve(&request)?;
+        guaranteed(self.sign_all(vec![(&request, reservation)]).pop(), "each request has a result")
     }
 
-    /// Signs each of `requests` like [`Custodian::sign_assessed`], and syncs the audit log once.
-    pub fn sign_all<'a>(
-        &self,
-        requests: impl IntoIterator<Item = SigningRequest<'a>>,
-    ) -> Vec<Signing> {
-        let mut all: Vec<_> = requests.into_iter().map(|it| self.sign_unlogged(it)).collect();
+    /// Counts a transaction in its role's daily total, if the policy permits it. Pass the result to
+    /// [`Custodian::sign_all`] or [`Custodian::cancel`].
+    ///
+    /// # Errors
+    /// Returns the [`PolicyError`], and counts nothing.
+    pub fn reserve(&self, request: &SigningRequest<'_>) -> Result<Reservation, PolicyError> {
+        let SigningRequest { role, body, assessment, token_of, .. } = request;
+        role.limits.check(assessment, token_of)?;
+        let spending = Spending {
+            role: role.name.to_owned(),
+            author: body.author,
+            idempotency_key: body.idempotency_key.clone(),
+            paid: assessment.paid(),
+            time_ms: now_ms(),
+        };
+        self.totals.lock().add(&spending, |total| role.limits.check_day(total, token_of))?;
+        Ok(Reservation(spending))
+    }
+
+    /// Takes a transaction that was never signed out of the daily total.
+    pub fn cancel(&self, Reservation(spending): Reservation) {
+        self.totals.lock().remove(&spending);
+    }
+
+    /// Signs transactions, and syncs the audit log once. Those of version 2 or later share
+    /// [batch signatures](kanjo_types::batch_signature).
+    pub fn sign_all(&self, requests: Vec<(&SigningRequest<'_>, Reservation)>) -> Vec<Signing> {
+        let (requests, reservations): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+        let signed = requests.iter().zip(reservations).zip(sign_together(&requests));
+        let charge =
+            |((request, reservation), signed): ((&&SigningRequest<'_>, _), Result<_, _>)| {
+                let Reservation(spending) = reservation;
+                let (transaction, signatures) =
+                    signed.inspect_err(|_| self.totals.lock().remove(&spending))?;
+                let body = request.body.clone();
+                let entry = SignedEntry {
+                    role: spending.role.clone(),
+                    user: body.author,
+                    parties: body.parties().to_vec(),
+                    transaction,
+                    idempotency_key: spending.idempotency_key.clone(),
+                    kinds: request.assessment.kinds.clone(),
+                    paid: spending.paid.clone(),
+                };
+                Ok((SignedTransaction { body, signatures }, Charge { spending, entry }))
+            };
+        let mut all: Vec<Signing> = signed.map(charge).collect();
         let events = all.iter().flatten().map(|(_, it)| AuditEvent::Signed(it.entry.clone()));
         // A payment that was submitted before it is logged would escape its limit after a crash.
         if self.audit_log().is_some_and(|log| log.append_and_wait(events).is_err()) {
@@ -186,33 +252,6 @@ impl Custodian {
             }
         }
         all
-    }
-
-    fn sign_unlogged(&self, request: SigningRequest<'_>) -> Signing {
-        let SigningRequest { role, party_keys, body, assessment, token_of } = request;
-        role.limits.check(assessment, token_of)?;
-        let spending = Spending {
-            role: role.name.to_owned(),
-            author: body.author,
-            idempotency_key: body.idempotency_key.clone(),
-            paid: assessment.paid(),
-            time_ms: now_ms(),
-        };
-        self.totals.lock().add(&spending, |total| role.limits.check_day(total, token_of))?;
-        let id = body.id();
-        let keys = once(role.key).chain(party_keys.iter().copied()).chain(repeat(role.key));
-        let signatures = signatures(keys.take(1 + body.parties().len()), &id.0)
-            .inspect_err(|_| self.totals.lock().remove(&spending))?;
-        let entry = SignedEntry {
-            role: spending.role.clone(),
-            user: body.author,
-            parties: body.parties().to_vec(),
-            transaction: id,
-            idempotency_key: spending.idempotency_key.clone(),
-            kinds: assessment.kinds.clone(),
-            paid: spending.paid.clone(),
-        };
-        Ok((SignedTransaction { body, signatures }, Charge { spending, entry }))
     }
 
     /// Removes a transaction from the daily total, once it is known to have had no effect.
@@ -228,21 +267,49 @@ impl Custodian {
     }
 }
 
-/// Returns the signatures of users who have one key each.
-fn signatures<'a>(
-    keys: impl Iterator<Item = &'a SigningKey>,
-    digest: &Hash,
-) -> Result<Vec<KeySignature>, Pkcs11Error> {
-    let mut made = BTreeMap::new();
-    let mut signatures = Vec::new();
-    for (position, key) in (0..=u8::MAX).zip(keys) {
-        let signature = match made.entry(key.public()) {
-            Entry::Occupied(entry) => *entry.get(),
-            Entry::Vacant(entry) => *entry.insert(key.sign(digest)?),
-        };
-        signatures.push(KeySignature::new(position, signature));
+/// The daily totals of a role for which several processes sign. A day counts from 1970-01-01 UTC.
+impl Custodian {
+    /// Returns the roles that have a total on `day`.
+    pub fn roles(&self, day: u64) -> Vec<String> {
+        self.totals.lock().roles(day)
     }
-    Ok(signatures)
+
+    /// Returns this process's part of a total.
+    pub fn own_total(&self, day: u64, role: &str) -> Amounts {
+        self.totals.lock().of(day, role).own.clone()
+    }
+
+    /// Replaces the part of all other processes.
+    pub fn set_total_elsewhere(&self, day: u64, role: &str, amounts: Amounts) {
+        self.totals.lock().of(day, role).elsewhere = amounts;
+    }
+
+    /// Takes out of this process's part what the part of the others has too, up to `restored`: the
+    /// amounts that were read from the audit log, and so were those of an earlier process.
+    pub fn deduct_restored(&self, day: u64, role: &str, restored: &Amounts) {
+        let mut totals = self.totals.lock();
+        let totals = totals.of(day, role);
+        for (token, own) in &mut totals.own {
+            let both = restored.get(token).min(totals.elsewhere.get(token));
+            *own = own.saturating_sub(both.copied().unwrap_or(0));
+        }
+    }
+
+    /// Checks that the totals which a reservation is part of are still within `limits`.
+    ///
+    /// # Errors
+    /// Returns the [`PolicyError`] that signing would have, had it known the present totals.
+    pub fn check_again(
+        &self,
+        Reservation(spending): &Reservation,
+        limits: &Limits,
+        token_of: TokenLookup<'_>,
+    ) -> Result<(), PolicyError> {
+        let nothing = |it: &TokenAmount| TokenAmount { amount: Amount::ZERO, ..*it };
+        let nothing = Vec::from_iter(spending.paid.iter().map(nothing));
+        let totals = self.totals.lock().with(spending.day(), &spending.role, &nothing);
+        totals.into_iter().try_for_each(|total| limits.check_day(total, token_of))
+    }
 }
 
 #[cfg(test)]

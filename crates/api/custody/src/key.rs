@@ -1,10 +1,17 @@
 //! Custodial keys: decrypted from a key file, or held by a PKCS#11 token.
 
 use crate::pkcs11::{Pkcs11Error, Pkcs11Key, Pkcs11Uri};
+use kanjo_auth::shared_settings::{Entry, Update};
 use kanjo_client::keys::{KeyError, KeyFile, Passphrase};
+use kanjo_types::hash::{self, Tag};
 use kanjo_types::signature::SecretKey;
-use kanjo_types::{Hash, PublicKey};
+use kanjo_types::{ChainId, Hash, PublicKey, UserId};
 use serde::{Deserialize, Serialize};
+use std::sync::OnceLock;
+use zeroize::Zeroizing;
+
+/// Nothing else is hashed with this tag, so no request can make a key sign that digest.
+const TAG_SEALING: Tag = Tag(b"kanjo/sealing/1\0");
 
 /// Everything that a process needs to use a key. It holds secrets: do not store it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -42,20 +49,25 @@ impl KeySource {
             Self::File(file) => file.unlock(None)?.into(),
             Self::Pkcs11 { uri, pin } => {
                 let key = Pkcs11Key::open(uri, pin)?;
-                SigningKey { public: key.public(), secret: Secret::Pkcs11(key) }
+                SigningKey::new(key.public(), Secret::Pkcs11(key))
             }
         })
     }
 }
 
 /// A key that a [`Custodian`](crate::Custodian) can sign with.
-#[derive(Debug)]
 pub struct SigningKey {
     public: PublicKey,
     secret: Secret,
+    sealing_key: OnceLock<Zeroizing<[u8; 32]>>,
 }
 
-#[derive(Debug)]
+impl std::fmt::Debug for SigningKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SigningKey").field("public", &self.public).finish_non_exhaustive()
+    }
+}
+
 enum Secret {
     Memory(SecretKey),
     Pkcs11(Pkcs11Key),
@@ -63,11 +75,45 @@ enum Secret {
 
 impl From<SecretKey> for SigningKey {
     fn from(key: SecretKey) -> Self {
-        Self { public: key.public(), secret: Secret::Memory(key) }
+        Self::new(key.public(), Secret::Memory(key))
     }
 }
 
 impl SigningKey {
+    fn new(public: PublicKey, secret: Secret) -> Self {
+        Self { public, secret, sealing_key: OnceLock::new() }
+    }
+
+    /// Returns a symmetric key that every holder of this key gets, and nobody else.
+    ///
+    /// # Errors
+    /// Returns [`Pkcs11Error`] if the token fails.
+    pub fn sealing_key(&self) -> Result<&[u8; 32], Pkcs11Error> {
+        if let Some(known) = self.sealing_key.get() {
+            return Ok(known);
+        }
+        let seed = match (&self.secret, self.public) {
+            // A token's ECDSA signatures are random. All others are deterministic.
+            (Secret::Pkcs11(key), PublicKey::P256(_)) => key.stored_secret()?,
+            _ => Zeroizing::new(self.sign(&hash::digest(TAG_SEALING, &[]))?.to_vec()),
+        };
+        Ok(self.sealing_key.get_or_init(|| hash::digest(TAG_SEALING, &[&seed]).0.into()))
+    }
+
+    /// Signs shared settings for `owner`, whose key this is.
+    ///
+    /// # Errors
+    /// Returns [`Pkcs11Error`] if the token fails.
+    pub fn sign_settings(
+        &self,
+        chain: ChainId,
+        owner: UserId,
+        entries: Vec<Entry>,
+    ) -> Result<Update, Pkcs11Error> {
+        let signature = self.sign(&Update::digest(chain, owner, &entries))?;
+        Ok(Update { entries, signature })
+    }
+
     /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {

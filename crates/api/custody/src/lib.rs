@@ -15,9 +15,10 @@ mod custodian;
 mod key;
 pub mod pkcs11;
 mod policy;
+mod signatures;
 mod spending;
 
-pub use custodian::{Charge, Custodian, CustodyError, Role, Signing, SigningRequest};
+pub use custodian::{Charge, Custodian, CustodyError, Reservation, Role, Signing, SigningRequest};
 pub use kanjo_auth::audit::signing::TokenAmount;
 pub use kanjo_types::transaction::signing::{Kind, UnknownKind};
 pub use key::{KeySource, SigningKey, SigningKeyError};
@@ -25,3 +26,4 @@ pub use policy::{
     Assessment, LimitSyntaxError, Limits, Outlay, PolicyError, TokenLookup, kinds, paid,
     parse_limit,
 };
+pub use spending::Amounts;

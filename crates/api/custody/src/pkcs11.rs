@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
+use zeroize::Zeroizing;
 
 /// The start of a [`Pkcs11Uri`].
 pub const SCHEME: &str = "pkcs11:";
@@ -40,7 +41,7 @@ pub enum Pkcs11Error {
     /// The label does not identify one token or key.
     #[error("there must be exactly one PKCS#11 {what} with the label '{label}'")]
     Label {
-        /// `token` or `key`.
+        /// `token`, `key` or `data object`.
         what: &'static str,
         /// The label.
         label: String,
@@ -54,6 +55,9 @@ pub enum Pkcs11Error {
     /// The key is of another kind, or its two halves do not match.
     #[error("a PKCS#11 key must be an Ed25519 or P-256 key pair")]
     Unsupported,
+    /// The operating system gave no random bytes.
+    #[error("the operating system's random number generator failed")]
+    Randomness,
 }
 
 /// The location of a key, as a subset of RFC 7512:
@@ -206,6 +210,37 @@ impl Pkcs11Key {
 
     pub(crate) fn public(&self) -> PublicKey {
         self.public
+    }
+
+    /// Returns the random bytes in the private data object `OBJECT-settings`, which the first call
+    /// creates.
+    pub(crate) fn stored_secret(&self) -> Result<Zeroizing<Vec<u8>>, Pkcs11Error> {
+        // This finds out whether the PIN may be tried.
+        self.sign(&Hash::ZERO)?;
+        let (session, label) =
+            (self.uri.log_in(&self.pin)?, format!("{}-settings", self.uri.object));
+        let template = [
+            Attribute::Class(ObjectClass::DATA),
+            Attribute::Label(label.clone().into_bytes()),
+            Attribute::Token(true),
+            Attribute::Private(true),
+        ];
+        if session.find_objects(&template)?.is_empty() {
+            let mut random = vec![0; 32];
+            getrandom::fill(&mut random).map_err(|_| Pkcs11Error::Randomness)?;
+            session.create_object(&[&template[..], &[Attribute::Value(random)]].concat())?;
+        }
+        let mut values = Vec::new();
+        for object in session.find_objects(&template)? {
+            if let Some(Attribute::Value(value)) =
+                session.get_attributes(object, &[AttributeType::Value])?.pop()
+            {
+                values.push(value);
+            }
+        }
+        // Two processes may each have created one.
+        let least = values.into_iter().min().map(Zeroizing::new);
+        least.ok_or(Pkcs11Error::Label { what: "data object", label })
     }
 
     pub(crate) fn sign(&self, digest: &Hash) -> Result<[u8; 64], Pkcs11Error> {

@@ -50,9 +50,21 @@ struct Repeats {
     charged_ms: u64,
 }
 
+/// Amounts in smallest units, by token.
+pub type Amounts = BTreeMap<TokenId, u128>;
+
+/// The totals of one role on one day.
+#[derive(Debug, Default)]
+pub(crate) struct Totals {
+    /// What this process answers for.
+    pub own: Amounts,
+    /// What other processes do.
+    pub elsewhere: Amounts,
+}
+
 #[derive(Debug)]
 pub(crate) struct DailyTotals {
-    totals: BTreeMap<(u64, String, TokenId), u128>,
+    totals: BTreeMap<u64, BTreeMap<String, Totals>>,
     repeats: RecentMap<Hash, Repeats>,
     /// For how long after a signature the ledger certainly takes another one for a repeat.
     repeat_window_ms: u64,
@@ -64,15 +76,22 @@ impl DailyTotals {
         Self { totals: BTreeMap::new(), repeats, repeat_window_ms }
     }
 
-    fn total(&mut self, spending: &Spending, token: TokenId) -> &mut u128 {
-        self.totals.entry((spending.day(), spending.role.clone(), token)).or_default()
+    pub(crate) fn of(&mut self, day: u64, role: &str) -> &mut Totals {
+        self.totals.entry(day).or_default().entry(role.to_owned()).or_default()
+    }
+
+    /// Returns the roles that have totals on `day`.
+    pub(crate) fn roles(&self, day: u64) -> Vec<String> {
+        self.totals.get(&day).into_iter().flat_map(BTreeMap::keys).cloned().collect()
     }
 
     /// Returns the totals that would result from adding `paid` to those of `role` on `day`.
     pub(crate) fn with(&self, day: u64, role: &str, paid: &[TokenAmount]) -> Vec<TokenAmount> {
+        let totals = self.totals.get(&day).and_then(|roles| roles.get(role));
         let sum = |&TokenAmount { token, amount }| {
-            let total = self.totals.get(&(day, role.to_owned(), token)).copied().unwrap_or(0);
-            TokenAmount { token, amount: Amount(total.saturating_add(amount.0)) }
+            let parts = totals.into_iter().flat_map(|it| [&it.own, &it.elsewhere]);
+            let parts = parts.filter_map(|amounts| amounts.get(&token).copied());
+            TokenAmount { token, amount: Amount(parts.fold(amount.0, u128::saturating_add)) }
         };
         paid.iter().map(sum).collect()
     }
@@ -88,8 +107,8 @@ impl DailyTotals {
         let age_ms = spending.time_ms.saturating_sub(repeats.charged_ms);
         if repeats.count == 0 || age_ms >= self.repeat_window_ms {
             let totals = self.with(spending.day(), &spending.role, &spending.paid);
-            totals.iter().copied().try_for_each(check)?;
-            totals.iter().for_each(|total| *self.total(spending, total.token) = total.amount.0);
+            totals.into_iter().try_for_each(check)?;
+            self.change(spending, u128::saturating_add);
             repeats.charged_ms = spending.time_ms;
         }
         if let Some(id) = id {
@@ -109,9 +128,19 @@ impl DailyTotals {
                 return;
             }
         }
+        self.change(spending, u128::saturating_sub);
+    }
+
+    fn change(&mut self, spending: &Spending, combine: fn(u128, u128) -> u128) {
+        let day = spending.day();
+        if !self.totals.contains_key(&day) {
+            // A clock that has jumped further than this may come back.
+            self.totals
+                .retain(|it, _| !(day.saturating_sub(30)..day.saturating_sub(2)).contains(it));
+        }
         for paid in &spending.paid {
-            let total = self.total(spending, paid.token);
-            *total = total.saturating_sub(paid.amount.0);
+            let total = self.of(day, &spending.role).own.entry(paid.token).or_default();
+            *total = combine(*total, paid.amount.0);
         }
     }
 }

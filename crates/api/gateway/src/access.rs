@@ -7,10 +7,11 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json, Router};
 use kanjo_api::PAGE_MAX;
-use kanjo_api::access::{AuditPage, CredentialPage, CredentialView, Identity};
+use kanjo_api::access::{AuditPage, CredentialPage, Identity};
 use kanjo_auth::audit::page::{AuditCursor, lines_before};
-use kanjo_auth::{Credential, Denial, Fingerprint, Gate, Principal, Scope, now_ms};
+use kanjo_auth::{Denial, Gate, Principal, Scope};
 use kanjo_http::ApiError;
+use kanjo_http::credentials::{page, scope_names};
 use kanjo_http::extract::Query;
 use serde::Deserialize;
 use std::num::NonZeroU64;
@@ -54,32 +55,6 @@ impl PageQuery {
     }
 }
 
-fn names(scopes: impl IntoIterator<Item = Scope>) -> Vec<String> {
-    scopes.into_iter().map(|scope| scope.name().to_owned()).collect()
-}
-
-/// Returns what a client may see of a credential.
-#[must_use]
-pub fn view(credential: Credential) -> CredentialView {
-    let kind = match credential.fingerprint {
-        Fingerprint::KeySha256(_) => "key",
-        Fingerprint::UrlTokenSha256(_) => "url-token",
-        Fingerprint::CertificateSha256(_) => "certificate",
-    };
-    CredentialView {
-        status: credential.status(now_ms()).to_owned(),
-        name: credential.name,
-        kind: kind.to_owned(),
-        scopes: names(Vec::from(credential.scopes)),
-        users: credential.users,
-        zones: credential.zones,
-        created_ms: credential.created_ms,
-        expires_ms: credential.expires_ms,
-        revoked_ms: credential.revoked_ms,
-        created_by: credential.created_by,
-    }
-}
-
 /// Runs `work`, which blocks on the file system, off the server's threads.
 ///
 /// # Errors
@@ -100,7 +75,7 @@ async fn identity(
 ) -> Json<Identity> {
     Json(Identity {
         name: client.name().map(str::to_owned),
-        scopes: names(Scope::ALL.into_iter().filter(|scope| client.has(*scope))),
+        scopes: scope_names(Scope::ALL.into_iter().filter(|scope| client.has(*scope))),
         users: client.users().to_vec(),
         gateway: server.is_gateway,
     })
@@ -117,15 +92,7 @@ async fn credentials(
     State(Server { gate, .. }): State<Server>,
     Query(query): Query<PageQuery>,
 ) -> Result<Json<CredentialPage>, ApiError> {
-    let limit = query.limit();
-    let mut found = gate.credentials_after(query.cursor.as_deref().unwrap_or(""), limit + 1)?;
-    let has_more = found.len() > limit;
-    found.truncate(limit);
-    Ok(Json(CredentialPage {
-        next_cursor: found.last().filter(|_| has_more).map(|last| last.name.clone()),
-        credentials: found.into_iter().map(view).collect(),
-        admits_anonymous: gate.admits_anonymous(),
-    }))
+    page(&gate, query.cursor.as_deref(), query.limit()).map(Json)
 }
 
 /// Lists the lines of the responding server's audit log, newest first. A page may be short;

@@ -27,7 +27,8 @@ use tokio::time::Instant;
 const SQL_QUERY: &str = "/v1/sql/query";
 /// The requests with a body that can be repeated on another node. Ethereum's transactions are
 /// idempotent.
-const REPEATABLE: [&str; 4] = [ETHEREUM_PATH, SQL_QUERY, DRY_RUN_PATH, PAYEE_NAMES_PATH];
+const REPEATABLE: [&str; 5] =
+    [ETHEREUM_PATH, SQL_QUERY, DRY_RUN_PATH, PAYEE_NAMES_PATH, kanjo_auth::shared_settings::PATH];
 /// Timeout for receiving the response headers, across all nodes tried.
 const RESPONSE_HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval for checking that the node with the in-flight query still responds to polls.
@@ -59,7 +60,7 @@ pub(crate) async fn read(
     let is_sign_up = parts.uri.path() == SIGN_UP_PATH;
     if !has_body && !is_sign_up && !matches!(parts.method, Method::GET | Method::HEAD) {
         let message = "A gateway passes on only GET requests and POST /v1/transactions, /v1/sign-up, \
-            /v1/dry-runs, /v1/payee-names, /v1/eth and /v1/sql/query; \
+            /v1/dry-runs, /v1/payee-names, /v1/shared-settings, /v1/eth and /v1/sql/query; \
             send other requests directly to a node.";
         let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message);
         return ([(header::ALLOW, "")], error.field("method")).into_response();

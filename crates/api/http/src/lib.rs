@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod codes;
+pub mod credentials;
 mod error;
 pub mod extract;
 pub mod monitor;

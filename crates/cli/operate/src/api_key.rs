@@ -12,7 +12,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::{chain_file, read_genesis};
 use kanjo_cli_kit::output::text::{Align, Table, TimeArg, bold, note, parse_when, utc};
 use kanjo_cli_kit::say;
-use kanjo_gateway::access::view;
+use kanjo_http::credentials::view;
 use kanjo_node::persist::is_running;
 use kanjo_types::UserId;
 use serde_json::json;
@@ -73,6 +73,7 @@ pub struct Location {
     kanjo api-key create till --scope submit --expires 90d --out till.key\n  \
     kanjo api-key create shop --data ./bank --scope submit,read-own --user shop --out shop.key\n  \
     kanjo api-key create auditor --data ./bank --scope replicate --certificate auditor.crt\n  \
+    kanjo api-key create clerk --scope submit,read-all --manager ./manager --out clerk.key\n  \
     kanjo api-key create carol --scope submit,read-own --user 0x70997970…79C8 --url-token\n\n\
     Scopes:\n  \
     submit      submit signed transactions\n  \
@@ -80,7 +81,7 @@ pub struct Location {
     read-all    read all of those, and the user tables that PUBLIC or --user may select from\n  \
     replicate   read everything, including raw blocks and private tables\n  \
     monitor     read /metrics\n  \
-    administer  administer a node\n  \
+    administer  administer a node or a Wallets Manager\n  \
     proxy       act for other clients; see 'kanjo cluster enroll'\n  \
     fund        at a Wallets Manager: top up, withdraw, pay from its treasury or to other wallets\n\n\
     Only a hash of the key is stored, at every node and gateway. Without --data, the key has at most\n\
@@ -115,6 +116,10 @@ pub struct CreateArgs {
     /// JSON-RPC accepts it.
     #[arg(long, conflicts_with = "certificate")]
     url_token: bool,
+    /// Also admit the key at the Wallets Manager in this directory, with the same scopes, so that a
+    /// clerk signs in to the console once. Revoking it at the nodes ends it there too.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["url_token", "certificate"])]
+    manager: Option<PathBuf>,
 }
 
 /// Returns the directories of nodes among `dirs`. A cluster's own directory may have a genesis too.
@@ -180,6 +185,24 @@ pub(crate) fn check_new(path: &Path) -> CliResult {
     }
 }
 
+/// Opens the credentials of the Wallets Manager in `dir`, if it would take the new one. Otherwise
+/// the nodes would use up the name for nothing.
+fn open_manager(dir: &Path, args: &CreateArgs) -> CliResult<Files> {
+    if !dir.join(WALLETS_MANAGER_FILE).exists() {
+        let message = format!("{} is not the directory of a Wallets Manager", dir.display());
+        return Err(CliError::new("no_manager", message).hint("a node's own is in DIR/wallets"));
+    }
+    let is_same = |it: &PathBuf| it.canonicalize().ok() == dir.canonicalize().ok();
+    if args.location.data.iter().any(is_same) {
+        return Err(CliError::usage("--data names the nodes, and --manager the Wallets Manager"));
+    }
+    let files = Files::open(&[dir.to_owned()], &[])?;
+    let trial =
+        Credential::new(&args.name, ApiKey::generate()?.fingerprint(), Scopes::of(&args.scopes));
+    files.files.iter().try_for_each(|(_, file)| file.clone().add(trial.clone()))?;
+    Ok(files)
+}
+
 fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
     args.out.as_deref().map_or(Ok(()), check_new)?;
     let request = CreateKeyRequest {
@@ -190,6 +213,7 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         expires_ms: args.expires.map(|when| when.ms(now_ms())),
         url_token: args.url_token,
     };
+    let manager = args.manager.as_deref().map(|dir| open_manager(dir, args)).transpose()?;
     let (key, credential, files) = if args.location.is_api() {
         // The secret is shown only once, so a file that cannot be written must fail first.
         if let Some(path) = &args.out {
@@ -204,7 +228,15 @@ fn create(ctx: &Context, args: &CreateArgs) -> CliResult {
         let (key, credential, files) = create_in_files(args, request)?;
         (key, view(credential), Some(files))
     };
-    let (shown, updated) = (key.filter(|_| args.out.is_none()), files.as_ref().map(Files::paths));
+    let manager = manager.zip(key.as_ref()).map(|(mut files, key)| {
+        let new = Credential::new(&args.name, key.fingerprint(), Scopes::of(&args.scopes));
+        files.add(&Credential { expires_ms: credential.expires_ms, ..new })?;
+        files.write().map(|()| files)
+    });
+    let files = Vec::from_iter(files.into_iter().chain(manager.transpose()?));
+    let updated =
+        Some(Vec::from_iter(files.iter().flat_map(Files::paths))).filter(|it| !it.is_empty());
+    let shown = key.filter(|_| args.out.is_none());
     let url =
         shown.as_ref().filter(|_| args.url_token).map(|it| url_token::url(ctx.node_url(), it));
     let json = json!({
@@ -350,6 +382,16 @@ fn revoke_in_files(
         note(
             "warning: no node runs from this directory, so other servers accept the credential \
             until one does; to reach them now, repeat this without --data",
+        );
+    }
+    let is_stopped = |dir: &PathBuf| {
+        let audit = std::fs::File::open(dir.join("audit"));
+        dir.join(WALLETS_MANAGER_FILE).exists() && audit.is_ok_and(|it| it.try_lock().is_ok())
+    };
+    if dirs.iter().all(is_stopped) && !dirs.is_empty() {
+        note(
+            "warning: no Wallets Manager runs from this directory, so its other processes accept \
+            the credential until one does; to reach them now, repeat this in one of theirs",
         );
     }
     Ok((also_revoked, files))

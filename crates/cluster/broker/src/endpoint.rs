@@ -47,6 +47,13 @@ impl Address {
 }
 
 impl Endpoint {
+    /// Returns the scheme, host and port of a web URL, if it is one. The rest may be secret.
+    #[must_use]
+    pub fn origin(&self) -> Option<String> {
+        let url = Url::parse(&self.url).ok()?;
+        Some(format!("{}://{}:{}", url.scheme(), url.host_str()?, url.port_or_known_default()?))
+    }
+
     /// Validates the endpoint for a scheme, given with its default ports without and with TLS.
     ///
     /// # Errors

@@ -72,11 +72,13 @@ pub enum Topic {
     Credentials = 17,
     /// Payee names, which are kept off the ledger.
     PayeeNames = 18,
+    /// The shared settings of Wallets Managers.
+    SharedSettings = 19,
 }
 
 impl Topic {
     /// All topics, indexed by number.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Append,
         Self::Elect,
         Self::Transfer,
@@ -96,6 +98,7 @@ impl Topic {
         Self::History,
         Self::Credentials,
         Self::PayeeNames,
+        Self::SharedSettings,
     ];
 
     /// Returns the topic's name, as used in metrics.
@@ -121,6 +124,7 @@ impl Topic {
             Self::History => "history",
             Self::Credentials => "credentials",
             Self::PayeeNames => "payee_names",
+            Self::SharedSettings => "shared_settings",
         }
     }
 
@@ -238,6 +242,6 @@ mod tests {
             assert_eq!(Topic::from_number(number), Some(topic));
             assert_eq!(Topic::ALL.iter().filter(|other| other.name() == topic.name()).count(), 1);
         }
-        assert_eq!(Topic::from_number(19), None);
+        assert_eq!(Topic::from_number(20), None);
     }
 }

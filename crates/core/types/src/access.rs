@@ -195,7 +195,8 @@ impl Access {
 pub struct KeySignature {
     /// Zero-based index of the key.
     pub key: u8,
-    /// What the authenticator signed, if the key is a passkey.
+    /// What the authenticator signed, if the key is a passkey. For another key, the path of the
+    /// transaction in a batch that was signed as one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assertion: Option<Box<Assertion>>,
     /// 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.

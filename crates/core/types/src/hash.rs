@@ -144,6 +144,10 @@ pub const TAG_PARTITION: Tag = Tag(b"kanjo/part/1\0\0\0\0");
 pub const TAG_TRIAL_BALANCE: Tag = Tag(b"kanjo/trial/1\0\0\0");
 /// Digest of what an administrative action replaces.
 pub const TAG_REPLACED: Tag = Tag(b"kanjo/replaced/1");
+/// A transaction id and its blinding bytes: a leaf of a batch signature's tree.
+pub const TAG_BATCH_LEAF: Tag = Tag(b"kanjo/sig-leaf/1");
+/// Two nodes of that tree, the lesser first.
+pub const TAG_BATCH_NODE: Tag = Tag(b"kanjo/sig-node/1");
 
 /// RFC 6962 root of the empty tree: SHA-256 of the empty string.
 pub const EMPTY_ROOT: Hash = Hash([

@@ -54,6 +54,7 @@
 
 pub mod access;
 pub mod amount;
+pub mod batch_signature;
 pub mod block;
 pub mod books;
 pub mod bridge;

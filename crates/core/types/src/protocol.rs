@@ -17,7 +17,7 @@
 /// The version of release 0.1.0.
 pub const FIRST: u8 = 1;
 /// The version from which a wallet's bank needs that bank's consent, a change of guardians waits,
-/// and spent states and banks' supplies are hidden.
+/// spent states and banks' supplies are hidden, and one signature can stand for a batch.
 pub const SECOND: u8 = 2;
 /// The newest version that a release has. The formats and rules of later ones may change in place.
 pub const RELEASED: u8 = 1;

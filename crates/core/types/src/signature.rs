@@ -244,7 +244,7 @@ pub fn verify(key: &PublicKey, digest: &Hash, signature: &[u8; 64]) -> bool {
 }
 
 /// A signature to verify.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SignatureCheck {
     /// The signer's public key.
     pub key: PublicKey,
@@ -271,16 +271,24 @@ pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> 
     let mut batch = Vec::with_capacity(checks.len());
     let mut xs = Vec::with_capacity(hints.len());
     let hints = hints.iter().copied().chain(std::iter::repeat(KeyHint::default()));
-    for (SignatureCheck { key, digest, signature }, KeyHint(x)) in checks.iter().zip(hints) {
-        if let PublicKey::Ed25519(key) = *key {
+    // The transactions of a batch have one signature, and so have a manager and its customer.
+    let mut previous = None;
+    for (check @ SignatureCheck { key, digest, signature }, KeyHint(x)) in checks.iter().zip(hints)
+    {
+        if previous.replace(check) != Some(check)
+            && let PublicKey::Ed25519(key) = *key
+        {
             batch.push(Signed { key, message: digest.0, signature: *signature });
             xs.push((x != X::default()).then_some(x));
         }
     }
     let mut batch = kanjo_ed25519::verify_batch_with_hints(&batch, &xs).into_iter();
-    let result = |check: &SignatureCheck| match check.key {
-        PublicKey::Ed25519(_) => guaranteed(batch.next(), "every signature has a result"),
-        _ => singly(check),
+    let result = |run: &[SignatureCheck]| {
+        let is_valid = run.first().is_some_and(|check| match check.key {
+            PublicKey::Ed25519(_) => guaranteed(batch.next(), "every signature has a result"),
+            _ => singly(check),
+        });
+        std::iter::repeat_n(is_valid, run.len())
     };
-    checks.iter().map(result).collect()
+    checks.chunk_by(PartialEq::eq).flat_map(result).collect()
 }

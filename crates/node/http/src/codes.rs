@@ -6,6 +6,8 @@ const NO_ROW: &str = "The row does not exist, or the client may not read it.";
 
 #[rustfmt::skip]
 pub(super) const CODES: &[Code] = &[
+    Code(403, "not_owner", "The present key of the user has not signed the shared settings."),
+    Code(403, "not_custodian", "The user may not share settings: no operator has given it a quota of users."),
     Code(404, "unknown_wallet", NO_ROW),
     Code(404, "unknown_user", NO_ROW),
     Code(404, "unknown_state", "The wallet never held the token, or the version does not exist."),
@@ -51,6 +53,8 @@ pub(super) const CODES: &[Code] = &[
     Code(422, "name_not_attested", "The payee name opens no commitment that a trusted sponsor has made for the user."),
     Code(503, "clock_not_saved", "The node cannot write its confirmed clock to disk. Mend that, and confirm it again."),
     Code(503, "payee_names_unavailable", "The node cannot read or write its payee names. Use another node."),
+    Code(422, "settings_full", "The shared settings have no room for an entry."),
+    Code(503, "settings_unavailable", "The node cannot save the shared settings. Use another node."),
     Code(422, "irregular_time_zone", "The zone's future clock changes follow no single rule."),
     Code(422, SQLSTATE, "A statement failed; the code is its SQLSTATE, such as `42P01`."),
     Code(500, "damaged_data", "A block cannot be read. Run `kanjo verify`."),
@@ -61,7 +65,7 @@ pub(super) const CODES: &[Code] = &[
     Code(503, "index_behind", "The index has not caught up, so the item may exist. Retry."),
     Code(503, "not_final", "The rows of a feed page are not final yet. Retry."),
     Code(503, "not_ready", "The node cannot serve current data. Retry, or use another node."),
-    Code(503, "no_quorum", "The node cannot reach a majority of the voters, which a change of credentials needs."),
+    Code(503, "no_quorum", "The node cannot reach a majority of the voters, which a change of credentials or shared settings needs."),
     Code(503, "no_node", "The gateway cannot reach any node."),
     Code(503, "starting", "The node is restarting after a rollback. Retry."),
     Code(503, "outcome_unknown", "The transaction may or may not be recorded. Send the same bytes again, or look it up."),

@@ -14,46 +14,12 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use kanjo_api::access::{CreateKeyRequest, CreatedKey, CredentialRevocation};
 use kanjo_api::schema;
-use kanjo_auth::{AdminError, ApiKey, AuthError, Credential, Cursor, Principal, Scope, Scopes};
-use kanjo_gateway::access::{blocking, view};
+use kanjo_auth::{Credential, Cursor, Principal};
+use kanjo_gateway::access::blocking;
 use kanjo_http::ApiError;
+use kanjo_http::credentials::{generate, problem, view};
 use kanjo_node_engine::cluster::credentials::Reach;
 use std::sync::Arc;
-
-/// The end of the year 9999.
-const EXPIRY_MAX_MS: u64 = 253_402_300_799_999;
-
-fn problem(error: AdminError) -> ApiError {
-    let forbidden = |field| {
-        ApiError::new(StatusCode::FORBIDDEN, "forbidden", error.to_string()).field(field).withheld()
-    };
-    match &error {
-        AdminError::Scope(_) => forbidden("scopes"),
-        AdminError::User => forbidden("users"),
-        AdminError::Zone => forbidden("zones"),
-        AdminError::Lifetime => forbidden("expires_ms"),
-        AdminError::Service => forbidden("name"),
-        AdminError::Revoked => {
-            ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", error.to_string())
-                .field("authorization")
-                .withheld()
-        }
-        AdminError::Unknown => ApiError::not_found("unknown_credential", error.to_string(), "name"),
-        AdminError::Expired => ApiError::bad_request(error.to_string(), "expires_ms"),
-        AdminError::File(AuthError::Credential { problem, .. }) => {
-            ApiError::bad_request(format!("The key was not created: {problem}."), "body")
-        }
-        AdminError::File(full @ AuthError::TooManyCredentials) => {
-            ApiError::bad_request(format!("The key was not created: {full}."), "body")
-        }
-        AdminError::File(error) => {
-            tracing::error!(%error, "cannot change the credentials");
-            let message = "The node cannot save its credentials; its log has the reason.";
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "credentials_unavailable", message)
-                .field("server")
-        }
-    }
-}
 
 /// Sends `changed` to the other members, and pulls their changes.
 async fn exchange(api: &Api, changed: &[Credential]) -> Reach {
@@ -87,19 +53,8 @@ pub(super) async fn create(
     Extension(client): Extension<Principal>,
     JsonBody(request): JsonBody<CreateKeyRequest>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let CreateKeyRequest { name, scopes, users, zones, expires_ms, url_token } = request;
-    let scopes: Result<Vec<Scope>, _> = scopes.iter().map(|scope| scope.parse()).collect();
-    let scopes =
-        scopes.map_err(|error| ApiError::bad_request(format!("The scope {error}."), "scopes"))?;
-    if expires_ms > Some(EXPIRY_MAX_MS) {
-        let message = "The expiry must be in milliseconds, and before the year 10000.";
-        return Err(ApiError::bad_request(message, "expires_ms"));
-    }
+    let ((key, new), gate) = (generate(request)?, api.gate.clone());
     require_majority(&client, &exchange(&api, &[]).await, "Nothing was changed")?;
-    let (key, gate) =
-        (ApiKey::generate_for(url_token).map_err(|it| problem(it.into()))?, api.gate.clone());
-    let new = Credential::new(&name, key.fingerprint(), Scopes::of(&scopes));
-    let new = Credential { users, zones, expires_ms, ..new };
     let new = blocking(move || gate.create_credential(&client, new).map_err(problem)).await?;
     // The key exists whoever answers, and withholding its secret would only waste its name.
     exchange(&api, std::slice::from_ref(&new)).await;

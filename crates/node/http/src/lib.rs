@@ -40,6 +40,7 @@ mod relay;
 mod replay;
 mod responses;
 mod retired;
+mod shared_settings;
 mod sql;
 pub mod starting;
 mod statistics;

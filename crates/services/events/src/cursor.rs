@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// The content of a cursor file.
@@ -64,6 +64,15 @@ impl Cursor {
         serde_json::from_slice(&json).map(Some).map_err(invalid)
     }
 
+    /// Replaces a cursor file. A relay that uses it does not notice.
+    ///
+    /// # Errors
+    /// Returns [`RelayError`] if the file cannot be written.
+    pub fn write(&self, path: &Path) -> Result<(), RelayError> {
+        let json = serde_json::to_string(self).map_err(|error| RelayError::file(path, error))?;
+        Ok(write_private(path, format!("{json}\n").as_bytes())?)
+    }
+
     /// Checks that the cursor belongs to the ledger that a node serves.
     ///
     /// # Errors
@@ -79,7 +88,7 @@ impl Cursor {
 /// The exclusive right to write a cursor file.
 pub(crate) struct CursorFile {
     path: PathBuf,
-    _lock: File,
+    lock: File,
 }
 
 impl CursorFile {
@@ -89,15 +98,17 @@ impl CursorFile {
         let lock = lock.open(path.with_added_extension("lock"));
         let lock = lock.map_err(|error| RelayError::file(path, error))?;
         match lock.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
+            Ok(()) => Ok(Self { path: path.to_owned(), lock }),
             Err(TryLockError::WouldBlock) => Err(RelayError::Locked(path.to_owned())),
             Err(TryLockError::Error(error)) => Err(RelayError::file(path, error)),
         }
     }
 
     pub(crate) fn write(&self, cursor: &Cursor) -> Result<(), RelayError> {
-        let json = serde_json::to_string(cursor);
-        let json = json.map_err(|error| RelayError::file(&self.path, error))?;
-        Ok(write_private(&self.path, format!("{json}\n").as_bytes())?)
+        // The path may be that of a new cursor by now, which must not get this one's position.
+        if self.lock.metadata().is_ok_and(|it| it.nlink() == 0) {
+            return Err(RelayError::file(&self.path, "it was removed"));
+        }
+        cursor.write(&self.path)
     }
 }

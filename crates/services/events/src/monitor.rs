@@ -6,6 +6,7 @@ use kanjo_http::monitor::Monitored;
 use parking_lot::Mutex;
 use prometheus_client::metrics::{counter::ConstCounter, gauge::ConstGauge};
 use prometheus_client::registry::Registry;
+use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use std::sync::Arc;
 const ATTEMPTS_MAX: usize = 200;
 
 /// The counts and the state of a relay.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Progress {
     /// Messages that were acknowledged.
     pub delivered: u64,
@@ -36,7 +37,7 @@ pub struct Progress {
 }
 
 /// One attempt to deliver an event.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AttemptRecord {
     /// The event.
     pub event: EventId,
@@ -68,6 +69,11 @@ impl Monitor {
     /// Changes the progress.
     pub fn update(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.0.lock().0);
+    }
+
+    /// Replaces the latest attempts with those of a relay that runs elsewhere, newest first.
+    pub fn set_attempts(&self, attempts: Vec<AttemptRecord>) {
+        self.0.lock().1 = attempts.into();
     }
 
     pub(crate) fn record(&self, attempt: AttemptRecord) {

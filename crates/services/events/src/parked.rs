@@ -13,8 +13,9 @@ use crate::RelayError;
 use kanjo_api::events::EventId;
 use kanjo_auth::files::{private_dir, write_private};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirEntryExt as _;
 use std::path::{Path, PathBuf};
 
 /// Maximum number of parked events. Beyond it, a failing event is retried and holds up its wallets.
@@ -39,6 +40,14 @@ pub struct ParkedEvent {
     pub body: String,
 }
 
+/// The state of a parked event's file. It differs after each change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ParkedFile {
+    /// Whether a replay has been requested.
+    pub is_requested: bool,
+    inode: u64,
+}
+
 /// The parked events of one relay.
 #[derive(Debug, Clone)]
 pub struct ParkedEvents {
@@ -58,13 +67,16 @@ fn if_found<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, RelayErr
     }
 }
 
-fn ids_in(dir: &Path) -> Result<BTreeSet<EventId>, RelayError> {
-    let mut ids = BTreeSet::new();
+/// Returns the events in a directory, each with the inode of its file.
+fn files_in(dir: &Path) -> Result<BTreeMap<EventId, u64>, RelayError> {
+    let mut files = BTreeMap::new();
     for entry in if_found(dir, dir.read_dir())?.into_iter().flatten() {
-        let name = entry.map_err(|error| RelayError::file(dir, error))?.file_name();
-        ids.extend(name.to_str().and_then(|it| it.strip_suffix(".json")?.parse::<EventId>().ok()));
+        let entry = entry.map_err(|error| RelayError::file(dir, error))?;
+        let name = entry.file_name();
+        let id = name.to_str().and_then(|it| it.strip_suffix(".json")?.parse().ok());
+        files.extend(id.map(|id| (id, entry.ino())));
     }
-    Ok(ids)
+    Ok(files)
 }
 
 fn read(path: &Path) -> Result<Option<ParkedEvent>, RelayError> {
@@ -92,7 +104,23 @@ impl ParkedEvents {
     /// # Errors
     /// Returns [`RelayError::File`] if a directory is unreadable.
     pub fn ids(&self) -> Result<BTreeSet<EventId>, RelayError> {
-        Ok(&ids_in(&self.waiting)? | &ids_in(&self.replaying)?)
+        Ok(self.files()?.into_keys().collect())
+    }
+
+    /// Returns the file of each parked event, without reading any.
+    ///
+    /// # Errors
+    /// Returns [`RelayError::File`] if a directory is unreadable.
+    pub fn files(&self) -> Result<BTreeMap<EventId, ParkedFile>, RelayError> {
+        let mut all = BTreeMap::new();
+        // An event that moves meanwhile, in either direction, is in at least one of the listings.
+        for (dir, is_requested) in
+            [(&self.waiting, false), (&self.replaying, true), (&self.waiting, false)]
+        {
+            let files = files_in(dir)?.into_iter();
+            all.extend(files.map(|(id, inode)| (id, ParkedFile { is_requested, inode })));
+        }
+        Ok(all)
     }
 
     /// Returns an event, if it is parked.
@@ -132,22 +160,27 @@ impl ParkedEvents {
         Ok(was_parked)
     }
 
-    /// Stores an event durably, and ends any request to replay it.
-    pub(crate) fn park(&self, event: &ParkedEvent) -> Result<(), RelayError> {
+    /// Stores an event durably. Unless its replay `is_requested`, that ends any such request.
+    ///
+    /// # Errors
+    /// Returns [`RelayError`] if its file cannot be written.
+    pub fn park(&self, event: &ParkedEvent, is_requested: bool) -> Result<(), RelayError> {
         if !self.replaying.exists() {
             private_dir(&self.replaying)?;
             let synced = kanjo_runtime::files::sync_parent(&self.waiting);
             synced.map_err(|error| RelayError::file(&self.waiting, error))?;
         }
-        let [path, requested] = [&self.waiting, &self.replaying].map(|it| file(it, event.event));
+        let mut paths = [&self.waiting, &self.replaying].map(|it| file(it, event.event));
+        paths.rotate_left(is_requested.into());
+        let [path, other] = paths;
         let json = serde_json::to_vec(event).map_err(|error| RelayError::file(&path, error))?;
         write_private(&path, &json)?;
-        if_found(&requested, std::fs::remove_file(&requested)).map(drop)
+        if_found(&other, std::fs::remove_file(&other)).map(drop)
     }
 
     /// Returns the oldest `limit` events whose replay has been requested.
     pub(crate) fn requested(&self, limit: usize) -> Result<Vec<ParkedEvent>, RelayError> {
-        let ids = ids_in(&self.replaying)?.into_iter().take(limit);
+        let ids = files_in(&self.replaying)?.into_keys().take(limit);
         ids.filter_map(|id| read(&file(&self.replaying, id)).transpose()).collect()
     }
 }

@@ -288,7 +288,8 @@ impl Relay {
                 let attempts = failures.saturating_add(earlier.unwrap_or(0));
                 let (failure, body) = (failure.reason, String::from_utf8_lossy(&first.body).into());
                 tracing::error!(%event, attempts, "parked an event, which needs a replay: {failure}");
-                self.parked.park(&ParkedEvent { event, kind, attempts, failure, time_ms, body })?;
+                let parked = ParkedEvent { event, kind, attempts, failure, time_ms, body };
+                self.parked.park(&parked, false)?;
                 monitor.update(|it| it.parked += u64::from(earlier.is_none()));
             }
         }

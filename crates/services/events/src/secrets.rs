@@ -21,7 +21,21 @@ const KEY_BYTES: RangeInclusive<usize> = 24..=64;
 const SECRETS_MAX: usize = 4;
 
 /// The secrets of a file, newest first.
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
+#[serde(from = "Vec<String>", into = "Vec<String>")]
 pub struct Secrets(Zeroizing<Vec<String>>);
+
+impl From<Vec<String>> for Secrets {
+    fn from(secrets: Vec<String>) -> Self {
+        Self(secrets.into())
+    }
+}
+
+impl From<Secrets> for Vec<String> {
+    fn from(secrets: Secrets) -> Self {
+        secrets.0.to_vec()
+    }
+}
 
 fn is_secret(text: &str) -> bool {
     let key = text.strip_prefix(PREFIX).and_then(|key| STANDARD.decode(key).ok());

@@ -8,17 +8,18 @@
 //! - One transaction never causes an error for another, and a request that the node does not answer
 //!   holds up only its own batch.
 
+use crate::daily_limits::Signer;
 use crate::keyring::Snapshot;
-use crate::problem::{self, Result};
+use crate::problem::{self, OUTCOME_UNKNOWN, Result};
 use crate::service::Session;
 use kanjo_api::payments::MovementView;
 use kanjo_api::retry::may_be_due_to_one;
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::{Client, ClientError, ProvenToken};
-use kanjo_custody::{Assessment, Charge, Custodian, Role, SigningKey, SigningRequest};
+use kanjo_custody::{Assessment, SigningKey};
 use kanjo_types::{Refusal, SignedTransaction, TokenId, TransactionBody, TransactionId, codec};
 use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -54,6 +55,19 @@ pub(crate) struct Submission {
     pub outcome: Result<SubmitOutcome>,
     /// The movements of the transaction that the outcome names, if the node has told them.
     pub movements: Option<Vec<MovementView>>,
+}
+
+impl Submission {
+    /// Returns whether its own transaction has succeeded. Its receipt then needs no node.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        matches!(self.outcome, Ok(SubmitOutcome::Recorded { id, result, .. })
+            if id == self.id && result.is_ok())
+    }
+
+    fn may_have_paid(&self) -> bool {
+        self.has_succeeded()
+            || self.outcome.as_ref().is_err_and(|it| it.body.code == OUTCOME_UNKNOWN)
+    }
 }
 
 /// Returns the symbol and the decimals of each of `tokens`.
@@ -117,14 +131,15 @@ pub(crate) struct Batcher {
 }
 
 impl Batcher {
-    pub(crate) fn start(custodian: &Arc<Custodian>) -> std::io::Result<Self> {
+    pub(crate) fn start(signer: Signer) -> std::io::Result<Self> {
+        let signer = Arc::new(signer);
         let mut batcher = Self { queue: Arc::default(), threads: Vec::new() };
         for _ in 0..THREADS {
-            let (queue, custodian) = (batcher.queue.clone(), custodian.clone());
+            let (queue, signer) = (batcher.queue.clone(), signer.clone());
             let work = move || {
                 let mut has_ended = false;
                 while let Some(jobs) = queue.next_batch(has_ended) {
-                    run(&custodian, jobs);
+                    run(&signer, jobs);
                     has_ended = true;
                 }
             };
@@ -158,70 +173,56 @@ impl Drop for Batcher {
     }
 }
 
-fn sign(custodian: &Custodian, jobs: &[Job]) -> Vec<kanjo_custody::Signing> {
-    let borrowed = jobs.iter().map(|Job { order, .. }| {
-        let party_keys = Vec::from_iter(order.party_keys.iter().map(Arc::as_ref));
-        (
-            order,
-            order.snapshot.settings.limits_of(&order.client),
-            party_keys,
-            lookup_in(&order.tokens),
-        )
-    });
-    let borrowed: Vec<_> = borrowed.collect();
-    custodian.sign_all(borrowed.iter().map(|(order, limits, party_keys, token_of)| {
-        SigningRequest {
-            role: Role { name: &order.client, limits, key: &order.key },
-            party_keys,
-            body: order.body.clone(),
-            assessment: &order.assessment,
-            token_of,
-        }
-    }))
-}
-
 /// The outcome of a transaction, with its movements if they are known.
 type Answer = std::result::Result<(SubmitOutcome, Option<Vec<MovementView>>), ClientError>;
 
-fn run(custodian: &Custodian, jobs: Vec<Job>) {
+fn run(signer: &Signer, jobs: Vec<Job>) {
     let Some(session) = jobs.first().map(|job| job.order.session.clone()) else { return };
-    let signings = sign(custodian, &jobs);
+    let signings = signer.sign(&Vec::from_iter(jobs.iter().map(|job| &job.order)));
     let transactions = Vec::from_iter(signings.iter().flatten().map(|(signed, _)| signed));
     let mut answers = send(&session.client, &transactions).into_iter();
+    let (mut fallen, mut waiting) = (BTreeSet::new(), Vec::new());
     for (Job { order, reply, .. }, signing) in jobs.into_iter().zip(signings) {
         let id = signing.as_ref().map_or_else(|_| order.body.id(), |(_, it)| it.transaction());
-        let settled = signing.map_err(problem::of_custody).and_then(|(_, charge)| {
-            let answer =
-                answers.next().ok_or_else(|| problem::outcome_unknown(id, "no outcome"))?;
-            settle(custodian, charge, answer)
-        });
-        let (outcome, movements) = match settled {
+        let (charge, answer) = match signing {
+            Ok((_, charge)) => (Some(charge), outcome_of(id, answers.next())),
+            Err(error) => (None, Err(error)),
+        };
+        let (outcome, movements) = match answer {
             Ok((outcome, movements)) => (Ok(outcome), movements),
             Err(error) => (Err(error), None),
         };
+        let submission = Submission { order, id, outcome, movements };
+        if let Some(charge) = charge.filter(|_| !submission.may_have_paid()) {
+            let day = charge.day();
+            signer.custodian.release(charge);
+            if submission.order.is_limited() {
+                fallen.insert((day, submission.order.client.clone()));
+                waiting.push((reply, submission));
+                continue;
+            }
+        }
         // The client may have left.
-        let _ = reply.send(Submission { order, id, outcome, movements });
+        let _ = reply.send(submission);
     }
+    if let Some((_, submission)) = waiting.first() {
+        signer.retract(&submission.order.snapshot, &fallen);
+    }
+    waiting.into_iter().for_each(|(reply, submission)| drop(reply.send(submission)));
 }
 
-/// Takes a transaction out of the daily total if it is known to have had no effect.
-fn settle(
-    custodian: &Custodian,
-    charge: Charge,
-    answer: Answer,
+/// Translates the answer for the transaction `id`.
+fn outcome_of(
+    id: TransactionId,
+    answer: Option<Answer>,
 ) -> Result<(SubmitOutcome, Option<Vec<MovementView>>)> {
-    let own = charge.transaction();
-    match &answer {
-        Ok((SubmitOutcome::Recorded { id, result, .. }, _)) if *id == own && result.is_ok() => {}
+    match answer.ok_or_else(|| problem::outcome_unknown(id, "no outcome"))? {
         Ok((SubmitOutcome::Refused { refusal: refusal @ Refusal::AlreadyUsed, .. }, _)) => {
-            return Err(problem::outcome_unknown(own, refusal));
+            Err(problem::outcome_unknown(id, refusal))
         }
-        Err(ClientError::OutcomeUnknown { cause, .. }) => {
-            return Err(problem::outcome_unknown(own, cause));
-        }
-        _ => custodian.release(charge),
+        Err(ClientError::OutcomeUnknown { cause, .. }) => Err(problem::outcome_unknown(id, cause)),
+        answer => answer.map_err(problem::ledger_unavailable),
     }
-    answer.map_err(problem::ledger_unavailable)
 }
 
 /// Submits transactions in one request, and returns the answer for each.

@@ -8,6 +8,7 @@
 //! DIR/audit-rotation/        the audit log of the signatures that rotated the key
 //! DIR/customers.cache        the customers that were looked up or created; only saves time
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
+//! DIR/shared-settings.log    the settings as this directory last shared them with the others
 //! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
 //! DIR/api.key, node.key      its first API key, and its own for the nodes
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
@@ -163,8 +164,13 @@ impl Settings {
 
     /// Returns the limits that apply to a client: its own, or else those of [`ANY_CLIENT`].
     #[must_use]
-    pub fn limits_of(&self, client: &str) -> Limits {
-        self.limits.get(client).or_else(|| self.limits.get(ANY_CLIENT)).cloned().unwrap_or_default()
+    pub fn limits_of(&self, client: &str) -> &Limits {
+        static NONE: Limits = Limits {
+            kinds: BTreeSet::new(),
+            payment_max: BTreeMap::new(),
+            daily_max: BTreeMap::new(),
+        };
+        self.limits.get(client).or_else(|| self.limits.get(ANY_CLIENT)).unwrap_or(&NONE)
     }
 
     /// Replaces the limits of a client, each given as pairs of a token and an amount. A limit
@@ -175,7 +181,7 @@ impl Settings {
         payment_max: &[(String, String)],
         daily_max: &[(String, String)],
     ) {
-        let mut limits = self.limits_of(client);
+        let mut limits = self.limits_of(client).clone();
         let named = [(&mut limits.payment_max, payment_max), (&mut limits.daily_max, daily_max)];
         for (limit, amounts) in named.into_iter().filter(|(_, it)| !it.is_empty()) {
             *limit = amounts.iter().cloned().collect();
@@ -233,7 +239,11 @@ impl Directory {
         FileVersion::of(&self.settings_path())
     }
 
-    fn settings_path(&self) -> PathBuf {
+    pub(crate) fn shared_settings(&self) -> PathBuf {
+        self.0.join("shared-settings.log")
+    }
+
+    pub(crate) fn settings_path(&self) -> PathBuf {
         self.0.join(kanjo_auth::files::WALLETS_MANAGER_FILE)
     }
 

@@ -16,7 +16,7 @@
 use crate::batcher::{Order, Submission};
 use crate::manager::Manager;
 use crate::plan::Plan;
-use crate::problem::{self, LEDGER_UNAVAILABLE, Result};
+use crate::problem::{self, LEDGER_UNAVAILABLE, OUTCOME_UNKNOWN, Result};
 use kanjo_api::payments::MovementView;
 use kanjo_api::{ErrorBody, SubmitOutcome};
 use kanjo_types::hash::{self, Tag};
@@ -131,12 +131,6 @@ impl Receipt {
 }
 
 impl Submission {
-    /// Returns whether its own transaction has succeeded. [`Manager::conclude`] then needs no node.
-    pub(crate) fn has_succeeded(&self) -> bool {
-        matches!(self.outcome, Ok(SubmitOutcome::Recorded { id, result, .. })
-            if id == self.id && result.is_ok())
-    }
-
     /// Returns the receipt of its own transaction.
     pub(crate) fn into_receipt(self) -> Result<Receipt> {
         let receipt = Receipt::new(self.order.body, self.outcome?, false)?;
@@ -168,7 +162,7 @@ impl Manager {
         });
         let (Some(key), Err(error)) = (&intent.key, &attempt) else { return attempt };
         let lookups = match error.body.code.as_str() {
-            "outcome_unknown" | LEDGER_UNAVAILABLE => return attempt,
+            OUTCOME_UNKNOWN | LEDGER_UNAVAILABLE => return attempt,
             code if code == Refusal::IdempotencyConflict.code() => LOOKUPS_MAX,
             _ => 1,
         };

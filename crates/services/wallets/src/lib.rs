@@ -8,7 +8,8 @@
 //! ```
 //! # Invariants
 //! - It keeps no database. Customers, payments and idempotency keys exist only on the ledger, so a
-//!   crash loses nothing, and any number of processes can serve the same customers.
+//!   crash loses nothing. Any number of processes serve the same customers, with the same
+//!   credentials, limits and webhooks, which they share through the nodes.
 //! - The manager's own user is the author of every transaction, and a paying customer is its party.
 //! - A customer is a user that the manager has registered with the manager's own public key and a
 //!   random number. Creating one therefore creates no secret that could be lost.
@@ -24,6 +25,7 @@
 
 mod batcher;
 mod customer_cache;
+mod daily_limits;
 pub mod directory;
 mod http;
 mod idempotency;
@@ -37,7 +39,9 @@ pub mod rotation;
 mod server;
 mod service;
 pub mod setup;
+mod shared;
 pub mod webhooks;
 
 pub use keyring::{Keyring, KeyringError};
 pub use server::{Config, Server, StartError};
+pub use shared::SharingError;

@@ -15,6 +15,7 @@ use kanjo_types::{
     ChainId, Operation, PublicKey, Record, Refusal, TokenId, TransactionBody, UserId, WalletId,
 };
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// Signatures of one transaction whose signers a rotation gives new keys meanwhile, and the pause
@@ -147,7 +148,8 @@ impl Manager {
     ) -> Result<TransactionBody> {
         let builder = TransactionBuilder::new(self.chain, self.user);
         let body = builder.valid_for(self.service.valid_for).operations(operations);
-        let body = TransactionBody { idempotency_key, ..body.body_with_salt(salt) };
+        let mut body = TransactionBody { idempotency_key, ..body.body_with_salt(salt) };
+        body.version = body.version.max(self.session.version.load(Ordering::Relaxed));
         body.validate().map(|()| body).map_err(problem::of_refusal)
     }
 

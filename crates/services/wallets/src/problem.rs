@@ -1,5 +1,6 @@
 //! The problem codes of the Wallets Manager, and the translation of other errors into them.
 
+use crate::shared::SharingError;
 use axum::http::StatusCode;
 use kanjo_client::Optional as _;
 use kanjo_client::{ClientError, ProveError};
@@ -15,6 +16,9 @@ pub(crate) type Result<T> = std::result::Result<T, ApiError>;
 
 /// The code of an error after which the ledger cannot be asked anything else either.
 pub(crate) const LEDGER_UNAVAILABLE: &str = "ledger_unavailable";
+
+/// The code of an error after which money may have moved.
+pub(crate) const OUTCOME_UNKNOWN: &str = "outcome_unknown";
 
 /// Maximum length of a value that an error repeats. No id is longer.
 const VALUE_CHARS_MAX: usize = 128;
@@ -33,18 +37,24 @@ pub(crate) const CODES: &[Code] = &[
     Code(404, "unknown_transaction", "No final block has such a transaction of this manager."),
     Code(404, "unknown_split", "No such split concerns this manager."),
     Code(404, "unknown_action", "No such freeze or chargeback concerns this manager."),
-    Code(404, "unknown_webhook", "This process has no webhook with this name."),
+    Code(404, "unknown_webhook", "The manager has no webhook with this name."),
+    Code(404, "unknown_credential", "No credential has this name."),
     Code(404, "unknown_parked_event", "The webhook has not parked this event."),
     Code(409, "ledger_restored", "A restore has lost the block of `after`. Undo the events after `resume_after`, and continue from there."),
+    Code(409, "webhook_exists", "A webhook has this name already."),
+    Code(409, "webhook_deployed", "The webhook's files are links that a deployment maintains, such as those of a Kubernetes Secret."),
     Code(410, "dropped", "The answer may be in blocks that the ledger has pruned."),
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
     Code(422, "too_many_payers", "A batch, or the refund of a split, takes money from more than 15 customers."),
+    Code(422, "too_many_webhooks", "A manager has at most 16 webhooks."),
+    Code(422, "too_many_secrets", "A webhook has at most four secrets."),
     Code(422, "name_not_attested", "The manager may not attest names: no operator has given it a quota of users."),
     Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request, which `duplicate_of` names."),
-    Code(503, "outcome_unknown", "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
+    Code(503, OUTCOME_UNKNOWN, "Money may have moved. Repeat with the same `Idempotency-Key`, or look up `transaction_id`."),
     Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
     Code(503, "invalid_proof", "A node's answer contradicts the genesis. Nothing was signed."),
-    Code(503, "webhook_unavailable", "The files of the parked events are unusable."),
+    Code(503, "webhook_unavailable", "The files of the webhook are unusable."),
+    Code(503, "settings_not_shared", "The change holds at this process, but the nodes do not have it yet."),
     Code(503, "signing_unavailable", "The PKCS#11 token, the limits or the random number generator failed. Nothing was signed."),
 ];
 
@@ -84,7 +94,7 @@ pub(crate) fn outcome_unknown(id: TransactionId, cause: impl Display) -> ApiErro
         "Transaction {id} may have been executed, or may still be within two minutes. Repeat the \
          request with the same Idempotency-Key; without one, ask for /v1/transactions/{id} first."
     );
-    unavailable("outcome_unknown", cause, &detail).body.with_transaction(id).into()
+    unavailable(OUTCOME_UNKNOWN, cause, &detail).body.with_transaction(id).into()
 }
 
 /// Returns the error for a request whose key belongs to the transaction `first`.
@@ -146,6 +156,13 @@ pub(crate) fn of_proof(error: ProveError) -> ApiError {
     match error {
         ProveError::Client(error) => ledger_unavailable(error),
         error => unavailable("invalid_proof", error, "A node's answer failed verification."),
+    }
+}
+
+pub(crate) fn of_sharing(error: SharingError) -> ApiError {
+    match error {
+        SharingError::WrongKey | SharingError::Key(_) => signing_unavailable(error),
+        error => ledger_unavailable(error),
     }
 }
 

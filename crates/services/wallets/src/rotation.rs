@@ -14,13 +14,14 @@
 //!   finds them all.
 //! - A customer counts as rotated only once it has been read back with the new key.
 //! - The old key is retired only after a whole pass in which every customer was rotated or
-//!   abandoned.
+//!   abandoned, and after the shared settings have been sealed with the new one.
 //! - Memory holds one page, and the bounded lists of a [`Report`].
 
 use crate::directory::{Checkpoint, Directory, KeyEntry, Settings, lock_audit};
 use crate::keyring::{Keyring, Snapshot};
 use crate::parties::had_own_key;
 use crate::service::valid_for;
+use crate::shared::{self, SharingError};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
 use kanjo_auth::AuthError;
@@ -82,6 +83,9 @@ pub enum RotationError {
     /// The token or the audit log failed.
     #[error(transparent)]
     Custody(#[from] CustodyError),
+    /// The shared settings could not be sealed with the new key.
+    #[error("cannot seal the shared settings with the new key: {0}")]
+    Sharing(#[from] SharingError),
     /// A key of the settings could not be opened.
     #[error("the key {0} cannot be opened")]
     KeyUnavailable(PublicKey),
@@ -460,7 +464,8 @@ impl Rotator<'_> {
         let key = key(own.first().map_or(newest, |it| it.1))?;
         let role = Role { name: ROLE, limits: &limits, key };
         let (assessment, party_keys) = (&Assessment::of(&body.operations), &party_keys);
-        let request = SigningRequest { role, party_keys, body, assessment, token_of: &|_| None };
+        let request =
+            SigningRequest { role, party_keys, body: &body, assessment, token_of: &|_| None };
         let (signed, _) = self.custodian.sign_assessed(request)?;
         Ok(self.scanner.client.submit_for_outcome(&signed)?)
     }
@@ -584,10 +589,14 @@ pub fn rotate(
         && report.failed <= options.abandon_max.min(abandon_max) as u64
         && scanner.pending_manager()?.is_none();
     if report.finished {
-        directory.update(|settings| {
-            settings.abandoned.extend(failures);
+        let finish = |settings: &mut Settings| {
+            settings.abandoned.extend(failures.clone());
             settings.retire_before(scanner.key);
-        })?;
+        };
+        let mut finished = scanner.settings.clone();
+        finish(&mut finished);
+        shared::hand_over(&scanner.client, scanner.chain, &rotator.snapshot, &finished)?;
+        directory.update(finish)?;
         report.retired = scanner.settings.keys();
         report.retired.retain(|it| it.public_key != scanner.key);
     }

@@ -4,7 +4,8 @@ use crate::directory::lock_audit;
 use crate::http;
 use crate::keyring::Keyring;
 use crate::service::Service;
-use crate::webhooks::Supervisor;
+use crate::shared::{Sharing, Synchronizer};
+use crate::webhooks::{Roster, Supervisor};
 use kanjo_auth::{AccessConfig, AuthError, Gate};
 use kanjo_client::{Client, ClientError};
 use kanjo_http::server::HttpService;
@@ -59,7 +60,9 @@ pub enum StartError {
 #[derive(Debug)]
 pub struct Server {
     service: HttpService,
+    /// After the relays have stopped, a last round shares their cursors.
     _webhooks: Supervisor,
+    _settings: Synchronizer,
     user: UserId,
     _lock: File,
 }
@@ -80,14 +83,17 @@ impl Server {
         let gate = Gate::for_service(path, address, &access, http::ROUTES)?;
         let gate = Arc::new(gate.with_local_monitor(path, address)?);
         let limiter = Limiter::new(limits.within_descriptors(raise_descriptor_limit()));
-        let directory = directory.clone();
-        let shared = Arc::new(Service::open(keyring, &client, policy)?);
+        let roster = Arc::new(Roster::default());
+        roster.update(directory, false);
+        let shared = Arc::new(Service::open(keyring, &client, policy, gate.run())?);
         check_node(&shared.client)?;
         let user = shared.user;
-        let webhooks = Supervisor::start(directory, shared.clone())?;
-        let router = http::router(shared, webhooks.monitors(), gate.clone(), limiter.clone());
+        let sharing = Sharing::open(shared.clone(), gate.clone(), roster.clone())?;
+        let settings = Synchronizer::start(sharing.clone())?;
+        let webhooks = Supervisor::start(roster.clone(), shared.clone())?;
+        let router = http::router(shared, sharing, roster, gate.clone(), limiter.clone());
         let service = HttpService::start("kanjo-wallets", listener, router, gate, limiter)?;
-        Ok(Self { service, _webhooks: webhooks, user, _lock: lock })
+        Ok(Self { service, _webhooks: webhooks, _settings: settings, user, _lock: lock })
     }
 
     /// Returns the URL of the API.

@@ -2,20 +2,27 @@
 
 use crate::batcher::Batcher;
 use crate::customer_cache::CustomerCache;
+use crate::daily_limits::Signer;
 use crate::keyring::Keyring;
 use crate::server::StartError;
+use crate::shared::DailyTotals;
 use kanjo_auth::audit::writer::Durability;
 use kanjo_client::{Client, Prover, VALID_FOR_DEFAULT};
 use kanjo_custody::Custodian;
 use kanjo_limits::RecentMap;
 use kanjo_proof::TrustPolicy;
-use kanjo_types::{ChainId, Genesis, UserId, WalletId};
+use kanjo_types::{ChainId, Genesis, UserId, WalletId, protocol};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::{Duration, Instant};
 
 /// Minimum number of wallets for which it is remembered that they are not the manager's.
 const EXTERNAL_CACHED: usize = 65_536;
+
+/// Interval and timeout of the requests for the active protocol version.
+const PROTOCOL_INTERVAL: Duration = Duration::from_secs(60);
+const PROTOCOL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the validity of the manager's transactions.
 pub(crate) fn valid_for(genesis: &Genesis) -> Duration {
@@ -32,6 +39,10 @@ pub(crate) struct Session {
     pub prover: Prover,
     /// Wallets that are not the manager's.
     pub external: Mutex<RecentMap<WalletId, ()>>,
+    /// The version of its transactions: 2, which permits batch signatures, once that is known to be
+    /// active.
+    pub version: AtomicU8,
+    version_asked_at: Mutex<Option<Instant>>,
 }
 
 impl Session {
@@ -39,7 +50,21 @@ impl Session {
         let client = client.on_timeline(Some(timeline));
         let prover = Prover::new(client.clone(), genesis, policy);
         let external = Mutex::new(RecentMap::new(EXTERNAL_CACHED));
-        Arc::new(Self { timeline, client, prover, external })
+        let (version, version_asked_at) = (protocol::FIRST.into(), Mutex::default());
+        Arc::new(Self { timeline, client, prover, external, version, version_asked_at })
+    }
+
+    /// Asks from time to time whether protocol version 2 is active, until it is.
+    pub(crate) fn follow_protocol(&self) {
+        let mut asked_at = self.version_asked_at.lock();
+        if self.version.load(Ordering::Relaxed) < protocol::SECOND
+            && asked_at.is_none_or(|at| at.elapsed() >= PROTOCOL_INTERVAL)
+        {
+            *asked_at = Some(Instant::now());
+            if let Some(tip) = self.client.try_feed_tip(PROTOCOL_TIMEOUT) {
+                self.version.store(tip.protocol.min(protocol::SECOND), Ordering::Relaxed);
+            }
+        }
     }
 
     /// Returns whether a node has since named another timeline.
@@ -60,6 +85,7 @@ pub(crate) struct Service {
     pub client: Client,
     pub keyring: Keyring,
     pub custodian: Arc<Custodian>,
+    pub totals: Arc<DailyTotals>,
     pub batcher: Batcher,
     pub customers: CustomerCache,
     policy: TrustPolicy,
@@ -71,6 +97,7 @@ impl Service {
         keyring: Keyring,
         client: &Client,
         policy: TrustPolicy,
+        run: u64,
     ) -> Result<Self, StartError> {
         let genesis = keyring.directory.genesis()?;
         let (chain, valid_for) = (genesis.chain_id(), valid_for(&genesis));
@@ -82,6 +109,7 @@ impl Service {
         let custodian =
             Custodian::open(&keyring.directory.audit(), Durability::Disk, repeat_window_ms);
         let custodian = Arc::new(custodian.map_err(kanjo_auth::AuthError::from)?);
+        let totals = Arc::new(DailyTotals::new(&client, chain, user, run, custodian.clone()));
         let customers = CustomerCache::open(&keyring.directory.customer_cache(), chain);
         let session = Session::new(&client, genesis, policy.clone(), customers.timeline());
         Ok(Self {
@@ -91,7 +119,11 @@ impl Service {
             valid_for,
             client,
             keyring,
-            batcher: Batcher::start(&custodian)?,
+            batcher: Batcher::start(Signer {
+                custodian: custodian.clone(),
+                totals: totals.clone(),
+            })?,
+            totals,
             custodian,
             customers,
             policy,
@@ -103,10 +135,7 @@ impl Service {
     pub(crate) fn session(&self) -> Arc<Session> {
         let mut session = self.session.lock();
         if let Some(timeline) = self.client.latest_timeline().filter(|it| *it != session.timeline) {
-            tracing::warn!(
-                timeline,
-                "the ledger was restored; forgetting its tokens and customers"
-            );
+            tracing::info!(timeline, "reading tokens and customers from the ledger's timeline");
             self.customers.enter(timeline);
             let genesis = session.prover.genesis().clone();
             *session = Session::new(&self.client, genesis, self.policy.clone(), timeline);

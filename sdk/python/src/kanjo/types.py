@@ -2106,7 +2106,7 @@ class Assertion:
 class KeySignature:
     "A signature over a transaction id by the key at index `key` of the author's `Access`."
     key: int  # Zero-based index of the key.
-    assertion: Assertion | None = None  # What the authenticator signed, if the key is a passkey.
+    assertion: Assertion | None = None  # What the authenticator signed, if the key is a passkey. For another key, the path of the transaction in a batch that was signed as one.
     signature: bytes  # 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
 
 @dataclass(frozen=True, kw_only=True, slots=True)

@@ -20,9 +20,9 @@ use std::process::Command;
 /// The benchmark's keys are public anyway.
 const PASSPHRASE: &str = "benchmark";
 
-/// The reference user's token: regulated dollars with a fee of 10 cents and 1 %.
-const DOLLAR: &str = "token create USD --name Dollar --decimals 2 --charter regulated \
-    --fee-flat 0.10 --fee-bp 100 --issuer manager --fee-to fees --fee-treasury none";
+/// The options of a regulated token with a fee of 10 cents and 1 %.
+const TOKEN: &str = "--decimals 2 --charter regulated --fee-flat 0.10 --fee-bp 100 \
+    --issuer manager --fee-to fees --fee-treasury none";
 /// Each customer's balance, which no run can spend.
 const BALANCE: &str = "100000000.00";
 /// The number of customers whose requests are prepared at once.
@@ -57,6 +57,11 @@ pub fn output(mut command: Command) -> CliResult<Value> {
     json.ok_or_else(|| CliError::new("child", String::from_utf8_lossy(&output.stdout)))
 }
 
+/// Creates a token that the manager issues.
+pub fn create_token(ledger: &Deployment, symbol: &str) -> CliResult {
+    output(kanjo(ledger, &format!("token create {symbol} --name {symbol} {TOKEN}"))).map(drop)
+}
+
 impl TestManager {
     /// Starts the only manager of `ledger`. Its home directory also has the key `successor`.
     pub fn start(ledger: &Deployment) -> CliResult<Self> {
@@ -71,7 +76,7 @@ impl TestManager {
             .map_err(|error| CliError::file(dir, error))?;
         output(command(ledger, "init --genesis bench-genesis.json --key operator"))?;
         output(kanjo(ledger, "wallet create fees --user manager"))?;
-        output(kanjo(ledger, DOLLAR))?;
+        create_token(ledger, "USD")?;
         ledger.secure(&dir.join("manager"), &[Scope::Submit, Scope::Fund])?;
         let serve = command(ledger, "serve --listen 127.0.0.1:0 --stop-with-stdin");
         let mut process = Process::spawn("Wallets Manager", serve, Some(&dir.join("log")))?;
@@ -79,6 +84,11 @@ impl TestManager {
         let url = [process.api()?.to_owned()];
         let clients = HttpClients::new(&ledger.clients, &url, &ledger.ca(), Protocol::Http1)?;
         Ok(Self { process, clients, funded: 0, next_order: 0 })
+    }
+
+    /// Returns the URL of its API.
+    pub fn url(&self) -> CliResult<&str> {
+        self.process.api()
     }
 
     /// Returns a function that reads the CPU time that the manager has used so far.
@@ -116,30 +126,40 @@ impl TestManager {
 
     /// Prepares the next `count` payments, between random ones of the first `customers`.
     pub fn orders(&mut self, customers: usize, count: usize) -> CliResult<Vec<Post>> {
-        let numbers = self.next_order..self.next_order + count;
-        self.next_order = numbers.end;
-        payment_requests(customers, numbers)
+        self.payments(customers, count, |pair| pair)
+    }
+
+    /// Prepares the next `count` payments to the first customer, from the other `customers`.
+    pub fn sales(&mut self, customers: usize, count: usize) -> CliResult<Vec<Post>> {
+        self.payments(customers, count, |(one, other)| (if one == 0 { other } else { one }, 0))
+    }
+
+    /// Prepares payments whose payer and payee `choose` derives from two random customers.
+    fn payments(
+        &mut self,
+        customers: usize,
+        count: usize,
+        choose: fn((usize, usize)) -> (usize, usize),
+    ) -> CliResult<Vec<Post>> {
+        let mut rng = ChaCha8Rng::seed_from_u64(self.next_order as u64);
+        let pairs = payments::pairs(&mut rng, customers, count).into_iter().map(choose);
+        let request = |((from, to), number)| {
+            let Order { idempotency_key, external_id } = Order::new(&mut rng, number);
+            let body = json!({
+                "from": name(from), "to": name(to), "token": "USD", "amount": "12.50",
+                "external_id": external_id,
+            });
+            json_post(&body, Some(&idempotency_key))
+        };
+        let numbers = self.next_order..;
+        self.next_order += count;
+        pairs.zip(numbers).map(request).collect()
     }
 
     /// Sends requests that [`TestManager::orders`] has prepared.
     pub fn pay(&mut self, payments: Vec<Post>) -> CliResult<Outcome> {
         self.clients.post_all("/v1/payments", payments)
     }
-}
-
-/// Returns a random payment between the first `customers` for each of the order `numbers`.
-fn payment_requests(customers: usize, numbers: Range<usize>) -> CliResult<Vec<Post>> {
-    let mut rng = ChaCha8Rng::seed_from_u64(numbers.start as u64);
-    let pairs = payments::pairs(&mut rng, customers, numbers.len());
-    let request = |((from, to), number)| {
-        let Order { idempotency_key, external_id } = Order::new(&mut rng, number);
-        let body = json!({
-            "from": name(from), "to": name(to), "token": "USD", "amount": "12.50",
-            "external_id": external_id,
-        });
-        json_post(&body, Some(&idempotency_key))
-    };
-    pairs.into_iter().zip(numbers).map(request).collect()
 }
 
 fn name(customer: usize) -> String {

@@ -6,6 +6,7 @@ use super::deployment::{
 };
 use super::faults::{Class, report_exits};
 use super::issuer::{DOLLAR, dollars, fee, field, sale_number};
+use super::managers::{self, MANAGERS};
 use super::model::require_same;
 use super::monitor::{MemberSample, Monitor, Samples};
 use super::report::Report;
@@ -83,9 +84,19 @@ pub fn run_all(
     check("`kanjo verify` passes on the whole history", &mut || {
         verify_history(deployment, height.clone()?)
     });
+    let mut site = None;
     check("The restored site has every acknowledged outcome", &mut || {
+        site = Some(start_site(deployment, world)?);
         restored_site(run, deployment, world)
     });
+    check("The Wallets Managers go on without a restart", &mut || {
+        site.as_ref().ok_or_else(|| failure("the restored site has not started"))?;
+        managers::after_restore(world)
+    });
+    report_exits(run, deployment);
+    stop_services(run, deployment, |_| true);
+    let errors = site.iter_mut().flat_map(|it| it.stop(|waited| waited >= STOP_TIMEOUT));
+    errors.for_each(|error| run.fail(error.message));
     check("No response was wrong, and no process died unless killed", &mut || {
         let failures = lock(&run.failures).join("; ");
         if failures.is_empty() { scan_logs(deployment) } else { Err(failure(failures)) }
@@ -186,7 +197,7 @@ pub fn require_equal<T: PartialEq + std::fmt::Debug>(
     Err(failure(format!("{what} is {found:?}, but should be {expected:?}")))
 }
 
-fn webhook(world: &World) -> CliResult<String> {
+pub fn webhook(world: &World) -> CliResult<String> {
     let model = lock(&world.model);
     let paid = model.sales.iter().map(|&(number, cents)| {
         let (amount, fee) = (dollars(cents), dollars(fee(cents)));
@@ -364,13 +375,17 @@ fn compare(deployment: &mut Deployment) -> CliResult<String> {
     }
 }
 
-/// Stops the services and then the members, which make a last backup.
-fn stop(run: &Run, deployment: &mut Deployment) {
-    for service in deployment.services.iter_mut().rev() {
+fn stop_services(run: &Run, deployment: &mut Deployment, is_chosen: impl Fn(&str) -> bool) {
+    for service in deployment.services.iter_mut().rev().filter(|it| is_chosen(&it.name)) {
         if let Some(Err(error)) = service.process.take().map(|mut it| it.stop(STOP_TIMEOUT)) {
             run.fail(error.message);
         }
     }
+}
+
+/// Stops all services but the Wallets Managers, and then the members, which make a last backup.
+fn stop(run: &Run, deployment: &mut Deployment) {
+    stop_services(run, deployment, |name| !MANAGERS.contains(&name));
     deployment.injector.cluster.stop();
     report_exits(run, deployment);
 }
@@ -414,8 +429,8 @@ fn verify_history(deployment: &Deployment, height: u64) -> CliResult<String> {
     Ok(format!("{} blocks and {transactions} transactions from the genesis", grouped(blocks)))
 }
 
-/// Starts the restored members as the runbook says, and looks up every transaction that was signed.
-fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliResult<String> {
+/// Starts the restored members as the runbook says.
+fn start_site(deployment: &mut Deployment, world: &World) -> CliResult<Cluster> {
     let names = member_names(deployment);
     let dirs: Vec<_> = names.iter().map(|name| world.dir.join("site").join(name)).collect();
     let mut site = Cluster::open(&dirs, &deployment.binaries)?;
@@ -429,7 +444,11 @@ fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliRe
         kanjo(&deployment.injector.cluster, &args)?;
     }
     let clients = site.members.iter().map(|it| it.client()).collect::<CliResult<Vec<_>>>()?;
-    eventually(|| Ok(wait_ready(&clients)?))?;
+    eventually(|| Ok(wait_ready(&clients)?)).map(|_| site)
+}
+
+/// Looks up every transaction that was signed.
+fn restored_site(run: &Run, deployment: &Deployment, world: &World) -> CliResult<String> {
     let client = world.client(&world.apis.join(","))?;
     eventually(|| balances(world, &client))?;
     let payments = world.financial.history.payments();
@@ -437,7 +456,6 @@ fn restored_site(run: &Run, deployment: &mut Deployment, world: &World) -> CliRe
     let checker = Checker::new(OUTCOME_TIMEOUT, Some(&run.shutdown));
     require_none(&checker.check_payments(&client, &payments)?)?;
     verify_books(deployment, world)?;
-    site.stop(|waited| waited >= STOP_TIMEOUT).into_iter().next().map_or(Ok(()), Err)?;
     let absent = payments.iter().filter(|it| !it.is_acknowledged()).count();
     let recorded = grouped((payments.len() - absent) as u64);
     let absent = grouped(absent as u64);

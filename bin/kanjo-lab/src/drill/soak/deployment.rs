@@ -4,12 +4,13 @@
 //! DIR/node-N/   the members of the financial zone      DIR/backup/, DIR/keys/   their backup
 //! DIR/retail/   the business zone's node               DIR/BANK/                a terminal
 //! DIR/home/     the operator's and the relayer's keys  DIR/logs/                the services' logs
-//! DIR/manager/  the Wallets Manager                    DIR/release/             the next binaries
+//! DIR/manager*/ the Wallets Managers                   DIR/release/             the next binaries
 //! DIR/auth/     the certificate authority              DIR/NAME.key             an API key
 //! ```
 
 use super::calendar::Calendar;
 use super::issuer::{self, Issuer};
+use super::managers::MANAGERS;
 use super::model::Model;
 use super::{SoakArgs, failure, lock, upgrade, workloads};
 use crate::zone_network::Service;
@@ -341,7 +342,7 @@ impl Deployment {
     /// Gives the members and the Wallets Manager certificates that expire during the second month
     /// from now. A server that kept its old one could then no longer be reached.
     pub fn renew_certificates(&self) -> CliResult {
-        for server in MEMBERS.into_iter().chain([issuer::MANAGER]) {
+        for server in MEMBERS.into_iter().chain(MANAGERS) {
             let [data, ca] = [server, "."].map(|it| path(&self.dir, it));
             self.run_with("tls init --days 45", &["--data", &data, "--ca", &ca])?;
         }

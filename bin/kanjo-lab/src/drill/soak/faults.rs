@@ -3,7 +3,7 @@
 
 use super::deployment::{Deployment, World, start_service};
 use super::month_end::turn_month;
-use super::{Run, SoakArgs, issuer, upgrade};
+use super::{Run, SoakArgs, issuer, managers, upgrade};
 use crate::drill::common::ms;
 use kanjo_chaos::{Fault, FaultGroup, FaultSequence};
 use kanjo_cli_kit::error::CliResult;
@@ -21,6 +21,8 @@ pub enum Class {
     BitFlip,
     /// A service or the business zone's node is killed.
     Service,
+    /// The process of the Wallets Manager that delivers the webhook is killed.
+    Deliverer,
     /// More payments are offered than the deployment can take.
     Peak,
     /// The members are restarted with another binary, once.
@@ -31,14 +33,21 @@ pub enum Class {
 const PEAK: Duration = Duration::from_secs(4);
 
 /// The classes take turns in this order, so that a short run has each of them too.
-const ROTATION: [Class; 8] = {
-    use Class::{BitFlip, Network, Peak, Process, Service};
-    [Process, Network, Service, Peak, BitFlip, Process, Network, Service]
+const ROTATION: [Class; 9] = {
+    use Class::{BitFlip, Deliverer, Network, Peak, Process, Service};
+    [Process, Network, Deliverer, Service, Peak, BitFlip, Process, Network, Service]
 };
 
 impl Class {
-    pub const ALL: [Self; 6] =
-        [Self::Process, Self::Network, Self::BitFlip, Self::Service, Self::Peak, Self::Upgrade];
+    pub const ALL: [Self; 7] = [
+        Self::Process,
+        Self::Network,
+        Self::BitFlip,
+        Self::Service,
+        Self::Deliverer,
+        Self::Peak,
+        Self::Upgrade,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -46,6 +55,7 @@ impl Class {
             Self::Network => "network",
             Self::BitFlip => "bit flip",
             Self::Service => "service killed",
+            Self::Deliverer => "deliverer killed",
             Self::Peak => "peak",
             Self::Upgrade => "upgrade",
         }
@@ -57,7 +67,7 @@ impl Class {
             Self::Process => matches!(group, FaultGroup::Kill | FaultGroup::Sentinel),
             Self::Network => *group == FaultGroup::Partition,
             Self::BitFlip => matches!(fault, Fault::FlipLeader | Fault::FlipAndKill),
-            Self::Service | Self::Peak | Self::Upgrade => false,
+            Self::Service | Self::Deliverer | Self::Peak | Self::Upgrade => false,
         };
         let own = Fault::ALL.into_iter().filter(is_own).map(|(_, fault)| fault);
         FaultSequence::new(own.filter(|fault| fault.fits(3)).collect(), true)
@@ -117,26 +127,19 @@ pub fn inject_all(
                 deployment.injector.inject(fault);
                 fault.name()
             }
-            None if class == Class::Peak => {
-                match issuer::peak(world, PEAK) {
-                    Ok(paid) => run.log(&format!("peak of {paid} further payments")),
-                    Err(error) => run.fail(format!("a peak: {}", error.message)),
-                }
-                class.name().to_owned()
-            }
-            None if class == Class::Upgrade => {
-                match upgrade::upgrade(deployment) {
-                    Ok(()) => run.log("the members are upgraded"),
-                    Err(error) => run.fail(format!("the upgrade: {}", error.message)),
-                }
-                class.name().to_owned()
-            }
-            None => {
+            None if class == Class::Service => {
                 next_service = (next_service + 1) % deployment.services.len();
                 kill_service(deployment, next_service).unwrap_or_else(|error| {
                     run.fail(error.message);
                     "failed_restart".to_owned()
                 })
+            }
+            None => {
+                match disturb(class, deployment, world) {
+                    Ok(outcome) => run.log(&outcome),
+                    Err(error) => run.fail(format!("{}: {}", class.name(), error.message)),
+                }
+                class.name().to_owned()
             }
         };
         let to = started_at.elapsed();
@@ -145,6 +148,18 @@ pub fn inject_all(
         report_exits(run, deployment);
     }
     injections
+}
+
+/// Carries out a fault that is the only one of its class, and describes its outcome.
+fn disturb(class: Class, deployment: &mut Deployment, world: &World) -> CliResult<String> {
+    Ok(match class {
+        Class::Peak => format!("peak of {} further payments", issuer::peak(world, PEAK)?),
+        Class::Deliverer => {
+            let pause = managers::kill_deliverer(deployment, world)?;
+            format!("kill of the deliverer; the other process delivers after {} ms", ms(pause))
+        }
+        _ => upgrade::upgrade(deployment).map(|()| "the members are upgraded".to_owned())?,
+    })
 }
 
 /// Kills a service and starts it again after a few seconds. Returns the name of that fault.

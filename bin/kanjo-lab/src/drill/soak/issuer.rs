@@ -6,6 +6,7 @@
 //! model exactly if it was paid.
 
 use super::deployment::{Deployment, World, kanjo, path};
+use super::managers::MANAGERS;
 use super::receiver::Receiver;
 use super::{failure, lock};
 use kanjo_chaos::workload::Setback;
@@ -19,12 +20,12 @@ use kanjo_types::{TokenId, WalletId};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 /// The token: the first after those of the genesis.
 pub const DOLLAR: TokenId = TokenId(3);
-/// The name of the Wallets Manager's service, user and directory.
+/// The name of the Wallets Manager's user, and of its first process.
 pub const MANAGER: &str = "manager";
 /// The fee of a payment is this many cents, and [`FEE_BASIS_POINTS`] of its amount.
 const FEE_FLAT: u64 = 10;
@@ -39,8 +40,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the issuer's application knows.
 pub struct Issuer {
-    url: String,
-    agent: ureq::Agent,
+    /// The manager's processes, which take turns.
+    pub urls: [String; MANAGERS.len()],
+    next_request: AtomicUsize,
+    pub agent: ureq::Agent,
     /// The application's present API key.
     pub api_key: Mutex<String>,
     /// The wallet that receives the fees and pays the interest.
@@ -81,7 +84,8 @@ impl Issuer {
     /// Starts the webhook's receiver. [`set_up`] does the rest.
     pub fn new(auth: &ClientAuth, seed: u64) -> CliResult<Self> {
         Ok(Self {
-            url: format!("https://127.0.0.1:{}", free_port()),
+            urls: MANAGERS.map(|_| format!("https://127.0.0.1:{}", free_port())),
+            next_request: AtomicUsize::new(0),
             agent: kanjo_client::http_agent(auth.tls()?, REQUEST_TIMEOUT),
             seed: SeededRng::new(seed).next_u64(),
             api_key: Mutex::default(),
@@ -92,16 +96,22 @@ impl Issuer {
         })
     }
 
+    /// Returns the number of the next sale.
+    pub fn next_sale(&self) -> u64 {
+        self.next_sale.load(Ordering::Relaxed)
+    }
+
     /// Sends a request once. Returns its status and body, unless the client must repeat it.
     pub fn post(
         &self,
+        url: &str,
         api_key: &str,
         path: &str,
         idempotency_key: &str,
         body: &Value,
     ) -> Result<(u16, Value), Setback> {
         let unreachable = |error| Setback::Temporary(CliError::new("manager_down", error));
-        let request = self.agent.post(format!("{}/v1/{path}", self.url));
+        let request = self.agent.post(format!("{url}/v1/{path}"));
         let request = request.config().timeout_global(Some(REQUEST_TIMEOUT)).build();
         let request = request.header("Authorization", format!("Bearer {api_key}"));
         let request = request.header("Idempotency-Key", idempotency_key);
@@ -117,11 +127,14 @@ impl Issuer {
     }
 }
 
-/// Repeats a request until it has an outcome.
+/// Repeats a request until it has an outcome, each time at the other process.
 fn request(world: &World, path: &str, key: &str, body: &Value) -> CliResult<(u16, Value)> {
+    let Issuer { urls, next_request, api_key, .. } = &world.issuer;
+    let first = next_request.fetch_add(1, Ordering::Relaxed) % urls.len();
+    let mut urls = urls.iter().cycle().skip(first);
     world.retries.run(|| {
-        let api_key = lock(&world.issuer.api_key).clone();
-        world.issuer.post(&api_key, path, key, body)
+        let (url, api_key) = (urls.next().map_or("", String::as_str), lock(api_key).clone());
+        world.issuer.post(url, &api_key, path, key, body)
     })
 }
 
@@ -201,11 +214,9 @@ pub fn set_up(deployment: &mut Deployment, world: &mut World, customers: usize) 
         lock(&world.model).dollars.issue(wallet, supply);
     }
     deployment.renew_api_key(world, 0)?;
+    deployment.copy_manager()?;
     deployment.renew_certificates()?;
-    let serve = ["wallets-manager", "serve"];
-    let serve = deployment.client_service(MANAGER, &serve, "submit,read-all", world)?;
-    let address = world.issuer.url.trim_start_matches("https://");
-    deployment.launch(serve.option("--data", data).option("--listen", address))?;
+    deployment.launch_managers(world)?;
     world.issuer.customers = on_threads(PEAK_CLIENTS / 4, customers, |number| {
         let name = customer_number(number);
         field(&execute(world, "customers", &name, &json!({ "external_id": name }))?, "/wallet")

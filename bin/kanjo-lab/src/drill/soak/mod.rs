@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  workloads ──▶ 3 nodes, each with SQL, backups, snapshots and pruning ◀── faults, one at a time
-//!      │            ├ Wallets Manager ──▶ webhook                    ◀── month ends
+//!      │            ├ 2 Wallets Managers ──▶ webhook                 ◀── month ends
 //!      │            ├ mirror ──▶ PostgreSQL
 //!      │            ├ relayer ◀─▶ a business zone
 //!      ▼            └ 3 netting terminals
@@ -20,6 +20,7 @@ mod checks;
 mod deployment;
 mod faults;
 mod issuer;
+mod managers;
 mod model;
 mod monitor;
 mod month_end;
@@ -46,14 +47,14 @@ use std::time::{Duration, Instant};
 /// The help text below the options.
 pub const HELP: &str = "Examples:\n  kanjo drill soak --report soak.md\n  \
     kanjo drill soak --duration 3m --rate 40 --seed 7\n\n\
-    Runs dollar payments through a Wallets Manager with a webhook, beside holds, SQL and its\n\
+    Runs dollar payments through two Wallets Managers with a webhook, beside holds, SQL and its\n\
     mirror, contracts, a business zone and netting, on three nodes with TLS and slow links that\n\
     back up and prune. The clocks jump through up to twelve months, each with interest, a close\n\
     and new certificates. Meanwhile it kills processes, partitions the network, flips bits,\n\
     overloads the ledger and upgrades the nodes.\n\
     At the end, every node, the mirror, the webhook and the restored backup must agree exactly\n\
-    with what the clients were told, and the whole history is audited. It needs PostgreSQL,\n\
-    libfaketime, and for an hour tens of GiB of disk space.";
+    with what the clients were told, and the whole history is audited. The managers must go on\n\
+    at the restored site. It needs PostgreSQL, libfaketime, and for an hour tens of GiB of disk.";
 
 /// The shortest run in which the members can prune and each group of faults occurs.
 const DURATION_MIN: Duration = Duration::from_secs(180);

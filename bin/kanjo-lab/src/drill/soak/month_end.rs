@@ -75,18 +75,22 @@ fn confirm_clock(deployment: &Deployment, dir: &str, nodes: &[Client]) -> CliRes
     })
 }
 
-/// Waits until the manager takes the key of `month`. That of two months ago must have expired.
+/// Waits until each process takes the key of `month`, which only the first is given. That of two
+/// months ago must have expired.
 fn renew_api_key(deployment: &Deployment, world: &World, month: usize) -> CliResult {
-    let is_accepted = |month| {
-        let key = deployment.api_key(month)?;
-        let (status, _) =
-            world.retries.run(|| world.issuer.post(&key, "payments", "-", &json!({})))?;
-        CliResult::Ok(status != 401)
-    };
     deployment.renew_api_key(world, month)?;
-    eventually(|| Ok(require_equal("the new API key's acceptance", is_accepted(month)?, true)?))?;
-    let Some(expired) = month.checked_sub(2) else { return Ok(()) };
-    require_equal("an expired API key's acceptance", is_accepted(expired)?, false)
+    for url in &world.issuer.urls {
+        let is_accepted = |month| {
+            let key = deployment.api_key(month)?;
+            let post = || world.issuer.post(url, &key, "payments", "-", &json!({}));
+            CliResult::Ok(world.retries.run(post)?.0 != 401)
+        };
+        eventually(|| Ok(require_equal("the new key's acceptance", is_accepted(month)?, true)?))?;
+        if let Some(expired) = month.checked_sub(2) {
+            require_equal("an expired API key's acceptance", is_accepted(expired)?, false)?;
+        }
+    }
+    Ok(())
 }
 
 /// Sends failing payments until the ledger refuses them. The budget must be whole again in every

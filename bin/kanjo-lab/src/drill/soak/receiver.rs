@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use serde_json::Value;
 use standardwebhooks::Webhook;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 use tokio::net::TcpListener;
@@ -16,8 +16,11 @@ use tokio::runtime::Runtime;
 #[derive(Default)]
 struct Inbox {
     verifier: OnceLock<Webhook>,
-    /// The [`summary`] of each event about a sale, by the event's id.
+    /// A summary of each event about a sale, by the event's id.
     events: Mutex<BTreeMap<String, String>>,
+    latest_sale: Mutex<Option<u64>>,
+    /// The ids of the events `ledger.restored`.
+    restores: Mutex<BTreeSet<String>>,
 }
 
 /// A running receiver, which stops on drop.
@@ -57,12 +60,30 @@ impl Receiver {
     pub fn events(&self) -> Vec<String> {
         lock(&self.inbox.events).values().cloned().collect()
     }
+
+    /// Returns the highest number of a sale that it has been told of.
+    pub fn latest_sale(&self) -> Option<u64> {
+        *lock(&self.inbox.latest_sale)
+    }
+
+    /// Returns the number of restores that it has been told of.
+    pub fn restores(&self) -> usize {
+        lock(&self.inbox.restores).len()
+    }
 }
 
-fn summary(event: &Value) -> Option<(String, String)> {
-    let text = |pointer| event.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
-    let parts = ["/external_id", "/type", "/payment/amount", "/payment/fee"].map(text);
-    text("/external_id").starts_with("sale-").then(|| (text("/id").to_owned(), parts.join(" ")))
+impl Inbox {
+    fn note(&self, event: &Value) {
+        let text = |pointer| event.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
+        if let Some(number) = text("/external_id").strip_prefix("sale-") {
+            let parts = ["/external_id", "/type", "/payment/amount", "/payment/fee"].map(text);
+            lock(&self.events).insert(text("/id").to_owned(), parts.join(" "));
+            let mut latest = lock(&self.latest_sale);
+            *latest = number.parse().ok().max(*latest);
+        } else if text("/type") == "ledger.restored" {
+            lock(&self.restores).insert(text("/id").to_owned());
+        }
+    }
 }
 
 async fn receive(State(inbox): State<Arc<Inbox>>, headers: HeaderMap, body: Bytes) -> StatusCode {
@@ -70,6 +91,6 @@ async fn receive(State(inbox): State<Arc<Inbox>>, headers: HeaderMap, body: Byte
         return StatusCode::UNAUTHORIZED;
     }
     let notification: Value = serde_json::from_slice(&body).unwrap_or_default();
-    lock(&inbox.events).extend(notification.get("data").and_then(summary));
+    inbox.note(notification.get("data").unwrap_or(&Value::Null));
     StatusCode::NO_CONTENT
 }

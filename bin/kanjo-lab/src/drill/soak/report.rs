@@ -47,6 +47,7 @@ fn band(fault: &Injection) -> Band {
         Class::Network => "#ee9922",
         Class::BitFlip => "#8844cc",
         Class::Service => "#888888",
+        Class::Deliverer => "#cc44aa",
         Class::Peak => "#2288cc",
         Class::Upgrade => "#33aa55",
     };
@@ -80,7 +81,7 @@ impl DrillReport for Report {
     fn details(&self) -> Vec<Section> {
         let setup = setup_section(&format!("soak {}", self.options)).paragraph(format!(
             "[The soak](../internals/simulation.md#the-soak) ran three nodes with their sentinels\n\
-             and SQL servers, a Wallets Manager with {} customers, a business zone, its relayer,\n\
+             and SQL servers, two Wallets Managers with {} customers, a business zone, its relayer,\n\
              three netting terminals, the mirror, {} and the clients.\n\
              Each link between the nodes had {} ms and {} Mbit/s. {} months ended, and the members\n\
              kept blocks for at least {RETENTION}.",

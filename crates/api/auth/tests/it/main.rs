@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod replication;
+mod shared_settings;
 
 use kanjo_auth::audit::reader::{AuditEntry, AuditReader};
 use kanjo_auth::pki::Authority;

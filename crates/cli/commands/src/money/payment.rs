@@ -5,7 +5,7 @@ use crate::lookup;
 use clap::{Args, Subcommand};
 use kanjo_api::TokenRef;
 use kanjo_api::journal::{PaymentLabel, PaymentPage, PaymentView};
-use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep};
+use kanjo_api::payments::{MovementKind, MovementPage, PaymentQuery, PaymentStatus, PaymentStep};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::error::CliResult;
@@ -15,10 +15,12 @@ use kanjo_cli_kit::output::text::{
 use kanjo_cli_kit::parse::{millis, parse_amount};
 use kanjo_cli_kit::say;
 use kanjo_client::now_ms;
-use kanjo_types::{Amount, TokenId};
+use kanjo_types::{Amount, ResultCode, TokenId};
 
 /// Number of pages after which a list stops and prints its cursor.
 const PAGES_MAX: usize = 100;
+/// The columns of a list of payments or movements.
+const TITLES: [&str; 8] = ["time", "kind", "status", "from", "to", "amount", "external id", "id"];
 
 /// Payments.
 #[derive(Debug, Subcommand)]
@@ -33,8 +35,21 @@ pub enum PaymentCommand {
     #[command(after_help = "Example:\n  kanjo payment list alice --since 7d\n  \
         kanjo payment list --status reversed --token JPY --min-amount 10000\n  \
         kanjo payment list --external-id order-1042\n\n\
-        Payments and holds that failed are listed only with --status failed.")]
+        Payments and holds that failed are listed only with --status failed. For refunds,\n\
+        reversals and all else that moves money, use 'kanjo payment movements'.")]
     List(SearchArgs),
+    /// List all movements of money, newest first: also top-ups, refunds, reversals and interest.
+    #[command(after_help = "Example:\n  kanjo payment movements --external-id order-1042\n  \
+        kanjo payment movements shop --kind withdrawal --since 30d\n\n\
+        An external id finds all of its money, with the attempts that were declined.")]
+    Movements {
+        /// The filters.
+        #[command(flatten)]
+        search: SearchArgs,
+        /// Only this kind, such as top_up, payment, refund, reversal or fee. Default: all but fees.
+        #[arg(long, value_parser = |name: &str| MovementKind::try_from(name.to_owned()))]
+        kind: Option<MovementKind>,
+    },
 }
 
 /// Options that select payments or holds.
@@ -133,6 +148,7 @@ pub fn payment(ctx: &Context, command: PaymentCommand) -> CliResult {
     match command {
         PaymentCommand::Show { payment } => show(ctx, &payment),
         PaymentCommand::List(args) => list(ctx, &args),
+        PaymentCommand::Movements { search, kind } => movements(ctx, &search, kind),
     }
 }
 
@@ -143,12 +159,15 @@ pub(super) fn status_words(status: PaymentStatus) -> String {
 
 /// Returns the status of a payment in words, with the reason for a failure.
 pub(super) fn status_text(payment: &PaymentView) -> String {
-    let reason = payment.failure.map(|result| format!(": {}", result.code()));
-    status_words(payment.status) + &reason.unwrap_or_default()
+    outcome_text(payment.status, payment.failure)
 }
 
-fn kind_text(payment: &PaymentView) -> String {
-    payment.movement_kind.name().replace('_', " ")
+fn outcome_text(status: PaymentStatus, failure: Option<ResultCode>) -> String {
+    status_words(status) + &failure.map(|it| format!(": {}", it.code())).unwrap_or_default()
+}
+
+fn kind_text(kind: MovementKind) -> String {
+    kind.name().replace('_', " ")
 }
 
 /// Prints the label and the timeline of a payment or hold.
@@ -188,7 +207,7 @@ fn show(ctx: &Context, id: &str) -> CliResult {
         let labels = Labels::of(&session);
         say!("Payment {}", bold(&payment.id.to_string()));
         say!("  status   {}", status_text(&payment));
-        say!("  kind     {}", kind_text(&payment));
+        say!("  kind     {}", kind_text(payment.movement_kind));
         let bank = |token: Option<TokenId>| {
             token.map(|it| format!(", at the bank of {}", labels.symbol(it))).unwrap_or_default()
         };
@@ -262,10 +281,28 @@ fn list(ctx: &Context, args: &SearchArgs) -> CliResult {
             let [from, to] = [it.from, it.to].map(|wallet| session.wallet_label(wallet));
             let money = labels.money(it.token, it.amount);
             let name = external_id(it.label.as_ref());
-            let (kind, status) = (kind_text(it), status_text(it));
+            let (kind, status) = (kind_text(it.movement_kind), status_text(it));
             [utc(it.time_ms), kind, status, from, to, money, name, it.id.to_string()]
         });
-        let titles = ["time", "kind", "status", "from", "to", "amount", "external id", "id"];
-        print_list(titles, rows.collect(), page.next_cursor.as_ref());
+        print_list(TITLES, rows.collect(), page.next_cursor.as_ref());
+    })
+}
+
+fn movements(ctx: &Context, args: &SearchArgs, kind: Option<MovementKind>) -> CliResult {
+    let session = ctx.session()?;
+    let (movements, next_cursor) = args.collect(&session, |query| {
+        Ok(session.client.movements(query, kind).map(|page| (page.movements, page.next_cursor))?)
+    })?;
+    let page = MovementPage { movements, next_cursor };
+    ctx.output(&page, || {
+        let labels = Labels::of(&session);
+        let rows = page.movements.iter().map(|it| {
+            let [from, to] = [it.from, it.to]
+                .map(|side| side.map(|wallet| session.wallet_label(wallet)).unwrap_or_default());
+            let (money, name) = (labels.money(it.token, it.amount), external_id(it.label.as_ref()));
+            let (kind, status) = (kind_text(it.kind), outcome_text(it.status, it.failure));
+            [utc(it.time_ms), kind, status, from, to, money, name, it.id.to_string()]
+        });
+        print_list(TITLES, rows.collect(), page.next_cursor.as_ref());
     })
 }

@@ -102,6 +102,7 @@ impl TrafficClass {
             | Topic::Ping
             | Topic::Placement
             | Topic::Credentials
+            | Topic::SharedSettings
             | Topic::Recovery
             | Topic::Broker => Self::Control,
         }

@@ -88,8 +88,13 @@ impl ClaimedAuthor {
     /// [`Refusal::UnknownAuthor`] or [`Refusal::BadSignature`], or in their place
     /// [`Refusal::Expired`] if the transaction has expired at `time_ms`.
     pub fn verify(&self, key: Option<PublicKey>, time_ms: u64) -> Result<(), RefusalError> {
+        let first = &self.first_signature;
+        let is_valid = |key| match first.batch_check(&key, self.id) {
+            Some(it) => kanjo_types::signature::verify(&it.key, &it.digest, &it.signature),
+            None => first.verify(&key, &self.id.0),
+        };
         match key {
-            Some(key) if self.first_signature.verify(&key, &self.id.0) => Ok(()),
+            Some(key) if is_valid(key) => Ok(()),
             _ if self.valid_until_ms < time_ms => {
                 Err(RefusalError::new(Refusal::Expired, "body.valid_until_ms"))
             }

@@ -15,11 +15,11 @@ use crate::state::State;
 use crate::state::resolved::Generation;
 use crate::state::windows::{Fingerprint, IdKey};
 use bytes::Bytes;
-use kanjo_types::access::KeySignature;
 use kanjo_types::codec::{DENSE_RATIO, DecodeError};
 use kanjo_types::hash::{self, TAG_SIGNERS};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
+use kanjo_types::protocol::SECOND;
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::signature::{self, KeyHint, SignatureCheck};
 use kanjo_types::transaction::{
@@ -494,17 +494,19 @@ impl State {
 
 /// Validates the number and order of the signatures and appends the verifications to run to
 /// `checks`. With several signers, key indexes are consecutive: the author's keys first, then each
-/// party's. Each signer must provide exactly as many signatures as its threshold.
+/// party's. Each signer must provide exactly as many signatures as its threshold. If the first
+/// is of a [batch](kanjo_types::batch_signature), all sign its root.
 ///
 /// # Errors
 /// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`], [`Refusal::UnknownKey`], or
 /// [`Refusal::BadSignature`] for an invalid assertion. `checks` may then have grown.
 fn collect_checks(
     signers: &[Access],
-    id: TransactionId,
-    signatures: &[KeySignature],
+    prepared: &PreparedTransaction,
     checks: &mut Vec<SignatureCheck>,
 ) -> Result<(), RefusalError> {
+    let (SignedTransaction { body, signatures }, id) = (&prepared.transaction, prepared.id);
+    let mut signed = id.0;
     let needed: usize = signers.iter().map(|access| usize::from(access.threshold())).sum();
     if signatures.len() != needed {
         return Err(RefusalError::new(Refusal::SignatureCount, "signatures"));
@@ -521,10 +523,15 @@ fn collect_checks(
         while let Some((position, signature)) =
             rest.next_if(|(_, signature)| usize::from(signature.key) < offset + keys.len())
         {
-            let key = keys.get(usize::from(signature.key) - offset);
-            let check = signature.check(guaranteed(key, "the index is in range"), &id.0);
-            let check = check.map_err(|error| bad_assertion(position, error))?;
-            has_passkey |= signature.assertion.is_some();
+            let key = guaranteed(keys.get(usize::from(signature.key) - offset), "it is in range");
+            let check = if position == 0 && signature.is_batched() {
+                let check = signature.batch_check(key, id).filter(|_| body.version >= SECOND);
+                let reason = "no path of a batch, or the transaction's version is below 2";
+                check.inspect(|it| signed = it.digest).ok_or_else(|| bad_assertion(0, reason))?
+            } else {
+                signature.check(key, &signed).map_err(|error| bad_assertion(position, error))?
+            };
+            has_passkey |= matches!(key, PublicKey::Passkey(_));
             if has_passkey && checks.iter().skip(start).any(|it| is_same_secret(it, &check)) {
                 return Err(bad_assertion(position, "its P-256 key has already signed"));
             }
@@ -610,8 +617,7 @@ impl VerificationResults {
         let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
         let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
             let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
-            let signatures = &prepared.transaction.signatures;
-            collect_checks(&keys.access, prepared.id, signatures, &mut checks)
+            collect_checks(&keys.access, prepared, &mut checks)
                 .inspect_err(|_| checks.truncate(start))?;
             hints.extend(keys.hint());
             hints.resize(checks.len(), KeyHint::default());
@@ -694,7 +700,7 @@ pub(crate) fn verify_again(
     keys: &AuthorKeys,
 ) -> Result<(), RefusalError> {
     let mut checks = Vec::new();
-    collect_checks(&keys.access, prepared.id, &prepared.transaction.signatures, &mut checks)?;
+    collect_checks(&keys.access, prepared, &mut checks)?;
     let bad = checks
         .iter()
         .position(|check| !signature::verify(&check.key, &check.digest, &check.signature));

@@ -184,6 +184,12 @@ impl Transaction<'_> {
 }
 
 impl State {
+    /// Returns whether an operator has given a user a limit of its own that is not zero.
+    #[must_use]
+    pub fn has_own_quota(&self, user: UserId, resource: Resource) -> bool {
+        self.committed().recorded_quota(user).own_limit(resource).is_some_and(|limit| limit > 0)
+    }
+
     /// Returns a user's usage at `time_ms`, and its limits. Neither applies to an operator.
     #[must_use]
     pub fn quotas_at(&self, user: UserId, time_ms: u64) -> (Quotas, Quotas) {

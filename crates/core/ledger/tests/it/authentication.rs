@@ -1,9 +1,10 @@
-//! The author of an encoded transaction is verified without decoding its operations.
+//! Batch signatures, and the verification of an author without decoding the operations.
 
+use crate::common::KeySet;
 use crate::language::ScenarioState;
 use kanjo_ledger::admission::ClaimedAuthor;
 use kanjo_types::outcome::Refusal;
-use kanjo_types::{SignedTransaction, codec};
+use kanjo_types::{SignedTransaction, batch_signature, codec};
 
 /// Returns a ledger, and a transaction that `who` has signed and that is valid for 30 seconds.
 fn signed_by(who: &str, does: &str) -> (ScenarioState, SignedTransaction) {
@@ -59,4 +60,62 @@ fn a_repeat_is_recognised_after_the_keys_have_changed() {
     assert_eq!(refusal(&mut state, &raw), Some(Refusal::AlreadyUsed));
     state.line("| 600 | - | time passes | nothing due |");
     assert_eq!(refusal(&mut state, &raw), Some(Refusal::Expired));
+}
+
+/// Signs all transactions as one batch. Each is by alice, with bob as a party if `who` says so.
+fn batch(state: &mut ScenarioState, who: &[&str], version: u8) -> Vec<SignedTransaction> {
+    let does = format!("requires time from 0, in version {version}");
+    let mut all = Vec::from_iter(who.iter().map(|who| state.sign(who, &does)));
+    let leaves = Vec::from_iter(all.iter().map(|it| (it.body.id(), [9; 32])));
+    let (root, paths) = batch_signature::tree(&leaves).unwrap();
+    for (signed, path) in all.iter_mut().zip(paths) {
+        for (signature, name) in signed.signatures.iter_mut().zip(["alice", "bob"]) {
+            signature.signature = KeySet::single(name).last_key().sign(&root);
+        }
+        signed.signatures[0].assertion = Some(Box::new(path));
+    }
+    all
+}
+
+fn alice_and_bob() -> ScenarioState {
+    let mut state = ScenarioState::new();
+    state.start_at_protocol(2);
+    state.line("start: bank operates, alice has no wallet, bob has no wallet");
+    state
+}
+
+#[test]
+fn one_signature_admits_each_transaction_of_its_batch_once() {
+    let mut state = alice_and_bob();
+    for signed in batch(&mut state, &["alice", "alice + bob", "alice"], 2) {
+        let raw = codec::to_bytes(&signed);
+        assert_eq!(refusal(&mut state, &raw), None);
+        assert_eq!(state.send_raw(raw.clone()), "ok");
+        assert_ne!(state.send_raw(raw), "ok");
+    }
+}
+
+#[test]
+fn a_batch_signature_admits_nothing_else() {
+    let mut state = alice_and_bob();
+    let old = batch(&mut state, &["alice", "alice"], 1).remove(0);
+    let [plain, with_party] = batch(&mut state, &["alice", "alice + bob"], 2).try_into().unwrap();
+    let changed = |signed: &SignedTransaction, change: &dyn Fn(&mut SignedTransaction)| {
+        let mut signed = signed.clone();
+        change(&mut signed);
+        signed
+    };
+    let (id, bob) = (with_party.body.id().0, KeySet::single("bob").last_key());
+    let path = &with_party.signatures[0].assertion;
+    for (what, signed) in [
+        ("version 1", old),
+        ("another body", changed(&plain, &|it| it.body.salt += 1_000)),
+        ("no path", changed(&plain, &|it| it.signatures[0].assertion = None)),
+        ("another path", changed(&plain, &|it| it.signatures[0].assertion = path.clone())),
+        ("a second path", changed(&with_party, &|it| it.signatures[1].assertion = path.clone())),
+        ("a party's own", changed(&with_party, &|it| it.signatures[1].signature = bob.sign(&id))),
+    ] {
+        let refusal = state.chain().admit(&signed).err().map(|it| it.refusal);
+        assert_eq!(refusal, Some(Refusal::BadSignature), "{what}");
+    }
 }

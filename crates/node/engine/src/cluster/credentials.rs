@@ -11,6 +11,7 @@
 
 use crate::cluster::ClusterState;
 use crate::cluster::error::RequestError;
+use crate::cluster::shared_settings::SettingsSync;
 use crate::cluster::state::is_removed;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -24,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::task::JoinHandle;
 
 /// Interval between two rounds of requests.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -55,12 +57,16 @@ pub struct CredentialSync {
     /// The position up to which this member has each peer's changes.
     cursors: Mutex<BTreeMap<u16, Cursor>>,
     is_current: AtomicBool,
+    /// The replication of the shared settings, which live beside the credentials.
+    pub settings: Arc<SettingsSync>,
 }
 
 impl CredentialSync {
     /// Creates the state of a member that has not compared its credentials with a peer yet.
     pub fn new(gate: Arc<Gate>, cluster: Arc<ClusterState>) -> Self {
-        Self { gate, cluster, cursors: Mutex::default(), is_current: AtomicBool::new(false) }
+        let settings = SettingsSync::new(gate.clone(), cluster.clone());
+        let (cursors, is_current) = Default::default();
+        Self { gate, cluster, cursors, is_current, settings }
     }
 
     /// Returns whether this member has learned what was revoked before it started.
@@ -142,7 +148,7 @@ impl CredentialSync {
 
     /// Runs until the node stops. `secret` is known only to this member.
     pub async fn run(self: Arc<Self>, store: Weak<BlockStore>, secret: [u8; 32]) {
-        let (mut announced, mut is_failing) = (None, false);
+        let (mut announced, mut is_failing, mut pull) = (None, false, None);
         while let Some(final_height) = store.upgrade().map(|store| store.tip().height) {
             let sync = self.clone();
             let own = tokio::task::spawn_blocking(move || sync.update_keys(final_height, &secret));
@@ -162,6 +168,11 @@ impl CredentialSync {
                 self.exchange(&[]).await;
             }
             own.inspect(|(key, _)| self.gate.set_service_key(key));
+            // A peer that is slow to send its settings must not delay the next revocation.
+            if pull.as_ref().is_none_or(JoinHandle::is_finished) {
+                let settings = self.settings.clone();
+                pull = Some(tokio::spawn(async move { settings.exchange(&[]).await }));
+            }
             tokio::time::sleep(INTERVAL).await;
         }
     }

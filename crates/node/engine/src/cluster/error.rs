@@ -30,6 +30,8 @@ pub(crate) enum RequestError {
     #[error(transparent)]
     Credentials(#[from] kanjo_auth::AuthError),
     #[error(transparent)]
+    SharedSettings(#[from] kanjo_auth::shared_settings::StoreError),
+    #[error(transparent)]
     Json(#[from] serde_json::Error),
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),

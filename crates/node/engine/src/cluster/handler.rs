@@ -202,6 +202,10 @@ impl Handler for Router {
                 let credentials = routes.credentials.clone();
                 respond(async move { credentials.answer(from, &body).await })
             }
+            Topic::SharedSettings => {
+                let settings = routes.credentials.settings.clone();
+                respond(async move { settings.answer(from, &body).await })
+            }
             Topic::PayeeNames => {
                 let names = routes.payee_names.clone();
                 respond(payee_names::answer(routes.cluster.clone(), names, from, body))

@@ -22,6 +22,7 @@ pub mod monitor;
 mod options;
 pub mod payee_names;
 pub mod raft;
+pub mod shared_settings;
 pub mod snapshot;
 pub mod state;
 pub mod status;

@@ -1,15 +1,18 @@
-//! Credentials belong to the cluster: one change holds at every member and gateway, and for good.
+//! Credentials and shared settings belong to the cluster: one change holds at every member and
+//! gateway, and for good.
 
 use crate::common::cluster::Cluster;
 use crate::common::{TestLedger, admin, key, request};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::access::CreateKeyRequest;
 use kanjo_api::health::ALLOW_STALE_HEADER;
+use kanjo_auth::shared_settings::{Entry, Update};
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, Credential, Credentials, Scopes};
 use kanjo_backup::{Backup, RestoreKey, Target};
 use kanjo_client::{Client, ClientError, Limits};
 use kanjo_node::backup::{self, Destination, RestoreOptions, RestorePoint};
 use kanjo_types::membership::MembershipChange;
+use kanjo_types::quota::Resource;
 use kanjo_types::{Operation, ResultCode};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -224,4 +227,48 @@ fn a_restore_revives_no_key_although_the_nodes_files_went_back() {
     let node = ledger.start();
     assert!(accepts(node.address(), &owner) && !accepts(node.address(), &thief));
     node.stop().unwrap();
+}
+
+#[test]
+fn shared_settings_need_their_owner_and_a_majority_and_reach_a_member_that_was_down() {
+    let mut cluster = Cluster::new(3, 0, 4);
+    cluster.options.eject_after = Duration::from_secs(600);
+    cluster.start_all();
+    let leader = cluster.wait_leader();
+    let body = cluster.transaction(1, 0, 1).body;
+    let (chain, owner) = (body.chain, body.author);
+    let store = |client: Client, signer: u64, version: u64| {
+        let (name, value) = ("settings/a".to_owned(), version.to_string().into_bytes());
+        let entries = vec![Entry { name, version, expires_ms: None, is_volatile: false, value }];
+        let signature = key(signer).sign(&Update::digest(chain, owner, &entries));
+        let page = client.shared_settings(owner, "", &[], Some(&Update { entries, signature }));
+        page.map(|it| it.entries[0].version).map_err(|it| it.code().unwrap_or_default().to_owned())
+    };
+    let versions = |client: Client| {
+        let page = client.shared_settings(owner, "settings/", &[], None);
+        Vec::from_iter(page.iter().flat_map(|it| &it.entries).map(|it| it.version))
+    };
+    assert_eq!(store(cluster.client(leader), 1, 1), Err("not_custodian".into()));
+    let quota = Operation::SetQuota { user: owner, resource: Resource::Users, limit: Some(10) };
+    let quota = cluster.draft(0).operation(quota).sign(&key(0)).unwrap();
+    assert_eq!(cluster.record(leader, &quota), Some(ResultCode::Ok));
+    assert_eq!(store(cluster.client(leader), 0, 1), Err("not_owner".into()), "not the operator");
+    assert_eq!(store(cluster.client(leader), 1, u64::MAX), Err("bad_request".into()));
+
+    let (absent, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.stop(absent);
+    wait("a majority stores it", || store(cluster.client(leader), 1, 5) == Ok(5));
+    assert_eq!(versions(cluster.client(other)), [5], "a majority has what is acknowledged");
+    assert_eq!(store(cluster.client(other), 1, 4), Ok(5), "a replay undoes nothing");
+    cluster.stop(other);
+    assert!(store(cluster.client(leader), 1, 5).is_err(), "one member is no majority");
+
+    cluster.stop(leader);
+    cluster.start(absent);
+    cluster.start(other);
+    wait("it has caught up from the other's disk", || {
+        cluster.supervise();
+        versions(cluster.client(absent)) == [5]
+    });
+    cluster.stop_all();
 }

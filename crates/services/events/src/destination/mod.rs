@@ -23,6 +23,8 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+/// The scheme of a webhook, with its ports without and with TLS.
+pub const WEBHOOK_SCHEME: (&str, u16, u16) = ("http", 80, 443);
 /// Time that a broker gets to confirm the end of a connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum length of the name of an exchange or queue, or of a topic prefix, in bytes.
@@ -92,7 +94,7 @@ impl Destination {
         secret_file: PathBuf,
         options: WebhookOptions,
     ) -> Result<Self, RelayError> {
-        let address = endpoint.resolve(("http", 80, 443))?;
+        let address = endpoint.resolve(WEBHOOK_SCHEME)?;
         let protocol = Protocol::Webhook(webhook::Webhook::new(&address, secret_file)?);
         let discipline = Discipline::Requests {
             in_flight_max: options.in_flight.get().into(),

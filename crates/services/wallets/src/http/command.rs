@@ -105,6 +105,24 @@ fn check_media_type(headers: &HeaderMap) -> Result<()> {
     Err(ApiError::new(status, "unsupported_media_type", detail).field("content-type"))
 }
 
+async fn read_json<T: DeserializeOwned>(headers: &HeaderMap, body: axum::body::Body) -> Result<T> {
+    let bytes = read_body(body, BODY_BYTES_MAX).await?;
+    check_media_type(headers)?;
+    parse_json(if bytes.is_empty() { b"{}" } else { &bytes })
+}
+
+/// The body of a request that does not change the ledger. An empty one counts as `{}`.
+pub(super) struct Body<T>(pub T);
+
+impl<T: DeserializeOwned> FromRequest<Arc<Api>> for Body<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &Arc<Api>) -> Result<Self> {
+        let (parts, body) = request.into_parts();
+        read_json(&parts.headers, body).await.map(Self)
+    }
+}
+
 impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
     type Rejection = ApiError;
 
@@ -112,9 +130,7 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
         let (parts, body) = request.into_parts();
         let principal = parts.extensions.get::<Principal>().ok_or(Denial::NoCredential)?;
         let client = client_of(principal.name().ok_or(Denial::NoCredential)?);
-        let bytes = read_body(body, BODY_BYTES_MAX).await?;
-        check_media_type(&parts.headers)?;
-        let body: T = parse_json(if bytes.is_empty() { b"{}" } else { &bytes })?;
+        let body: T = read_json(&parts.headers, body).await?;
         let canonical = serde_json::to_string(&body);
         let canonical = canonical.map_err(|it| ApiError::bad_request(it.to_string(), "body"))?;
         let intent =

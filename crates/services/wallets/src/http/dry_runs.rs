@@ -82,8 +82,11 @@ impl Manager {
         let Plan { operations, assessment } = plan;
         let operations = self.body(operations, None, 0)?.operations;
         let limits = self.snapshot.settings.limits_of(client);
+        if !limits.daily_max.is_empty() {
+            self.service.totals.refresh(&self.snapshot).map_err(problem::of_sharing)?;
+        }
         (self.service.custodian)
-            .check(client, &limits, &assessment, &lookup_in(&self.tokens_of(&assessment)?))
+            .check(client, limits, &assessment, &lookup_in(&self.tokens_of(&assessment)?))
             .map_err(|error| problem::of_custody(error.into()))?;
         let payees = operations.iter().flat_map(payees).map(|wallet| self.party_of(wallet));
         let are_own = !payees.collect::<Result<Vec<_>>>()?.iter().any(Party::is_external);

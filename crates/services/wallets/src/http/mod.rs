@@ -1,9 +1,11 @@
 //! The REST API: its routes, their rights, and its OpenAPI document.
 
 mod actions;
+mod api_keys;
 mod batches;
 mod command;
 mod customers;
+mod deliveries;
 mod dry_runs;
 pub(crate) mod events;
 mod exchanges;
@@ -19,6 +21,7 @@ mod payments;
 mod refunds;
 mod repayments;
 mod schedules;
+mod settings;
 mod splits;
 mod statements;
 mod webhooks;
@@ -27,15 +30,19 @@ use crate::idempotency::Receipt;
 use crate::manager::{Manager, Mode};
 use crate::problem::{self, CODES};
 use crate::service::Service;
-use crate::webhooks::Monitors;
+use crate::shared::Sharing;
+use crate::webhooks::Roster;
 use axum::Router;
+use axum::extract::{MatchedPath, Request, State};
+use axum::middleware::Next;
+use axum::response::IntoResponse as _;
 use axum::routing::{get, post};
 use command::REPLAYED_HEADER;
-use kanjo_auth::routes::{Right, Routes, right_in};
-use kanjo_auth::{Gate, Scope};
-use kanjo_http::ApiError;
+use kanjo_auth::routes::{ADMIN_PREFIX, Right, Routes, right_in};
+use kanjo_auth::{Gate, Principal, Scope};
 use kanjo_http::extract::{KEY_BYTES_MAX, KEY_HEADER};
 use kanjo_http::openapi::Document;
+use kanjo_http::{ApiError, QueryRules};
 use kanjo_limits::Limiter;
 use kanjo_types::Record;
 use std::sync::Arc;
@@ -86,7 +93,15 @@ pub(crate) const ROUTES: Routes = &[
     ("POST", "/v1/freezes/{id}/lift", ADMINISTER),
     ("POST", "/v1/chargebacks", ADMINISTER),
     ("GET", "/v1/actions/{id}", ADMINISTER),
+    ("POST", "/v1/webhooks", ADMINISTER),
+    ("POST", "/v1/webhooks/{name}", ADMINISTER),
+    ("POST", "/v1/webhooks/{name}/remove", ADMINISTER),
+    ("POST", "/v1/webhooks/{name}/rotate-secret", ADMINISTER),
+    ("POST", "/v1/webhooks/{name}/retire-secrets", ADMINISTER),
     ("POST", "/v1/webhooks/{name}/replay", ADMINISTER),
+    ("GET", "/v1/admin/credentials", ADMINISTER),
+    ("POST", "/v1/admin/credentials", ADMINISTER),
+    ("POST", "/v1/admin/credentials/{name}/revoke", ADMINISTER),
     // Repeated dry runs would find any balance.
     ("POST", "/v1/dry-runs/payments", READ),
     ("POST", "/v1/dry-runs/splits", READ),
@@ -107,6 +122,7 @@ pub(crate) const ROUTES: Routes = &[
     ("GET", "/v1/payment-requests/{id}", READ),
     ("GET", "/v1/events", READ),
     ("GET", "/v1/webhooks", READ),
+    ("GET", "/v1/webhooks/{name}", READ),
     ("GET", "/v1/webhooks/{name}/deliveries", READ),
     ("GET", "/v1/webhooks/{name}/parked", READ),
     // Whoever got `outcome_unknown` must be able to resolve it.
@@ -116,12 +132,14 @@ pub(crate) const ROUTES: Routes = &[
 /// The state of the handlers.
 struct Api {
     service: Arc<Service>,
-    webhooks: Monitors,
+    sharing: Arc<Sharing>,
+    webhooks: Arc<Roster>,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
     monitor: monitoring::Monitor,
     /// Bounds the time that commands wait. One whose client leaves meanwhile is dropped.
     commands: Arc<kanjo_limits::Throttle>,
+    query_rules: QueryRules,
 }
 
 /// Returns the result of a task. If that has panicked, the connection closes, which unlike any
@@ -161,12 +179,42 @@ impl Manager {
 
 pub(crate) fn router(
     service: Arc<Service>,
-    webhooks: Monitors,
+    sharing: Arc<Sharing>,
+    webhooks: Arc<Roster>,
     gate: Arc<Gate>,
     limiter: Arc<Limiter>,
 ) -> Router {
     let (monitor, commands) = Default::default();
-    let api = Arc::new(Api { service, webhooks, gate, limiter, monitor, commands });
+    let query_rules = QueryRules::of(&document());
+    let api = Api { service, sharing, webhooks, gate, limiter, monitor, commands, query_rules };
+    routes(Arc::new(api))
+}
+
+/// Applies the checks that all routes have, and counts the response.
+async fn serve(
+    State(api): State<Arc<Api>>,
+    request: Request,
+    next: Next,
+) -> axum::response::Response {
+    let (method, route) =
+        (request.method().clone(), request.extensions().get::<MatchedPath>().cloned());
+    let route = route.as_ref().map_or("", MatchedPath::as_str);
+    let mut checked = api.query_rules.check(&request);
+    if checked.is_ok()
+        && !api.sharing.is_current()
+        && let Some(client) = request.extensions().get::<Principal>().cloned()
+    {
+        checked = api.require_current(&client, method.is_safe().then_some(route)).await;
+    }
+    let response = match checked {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refusal.into_response(),
+    };
+    api.monitor.count(&method, route, &response);
+    response
+}
+
+fn routes(api: Arc<Api>) -> Router {
     let router = Router::new()
         .route("/health/live", get(monitoring::live))
         .route("/health/ready", get(monitoring::ready))
@@ -201,10 +249,16 @@ pub(crate) fn router(
         .route("/v1/chargebacks", post(actions::chargeback))
         .route("/v1/actions/{id}", get(actions::get))
         .route("/v1/events", get(events::list))
-        .route("/v1/webhooks", get(webhooks::list))
-        .route("/v1/webhooks/{name}/deliveries", get(webhooks::deliveries))
-        .route("/v1/webhooks/{name}/parked", get(webhooks::parked))
-        .route("/v1/webhooks/{name}/replay", post(webhooks::replay))
+        .route("/v1/webhooks", get(webhooks::list).post(webhooks::create))
+        .route("/v1/webhooks/{name}", get(webhooks::get).post(webhooks::update))
+        .route("/v1/webhooks/{name}/remove", post(webhooks::remove))
+        .route("/v1/webhooks/{name}/rotate-secret", post(webhooks::rotate_secret))
+        .route("/v1/webhooks/{name}/retire-secrets", post(webhooks::retire_secrets))
+        .route("/v1/webhooks/{name}/deliveries", get(deliveries::deliveries))
+        .route("/v1/webhooks/{name}/parked", get(deliveries::parked))
+        .route("/v1/webhooks/{name}/replay", post(deliveries::replay))
+        .route("/v1/admin/credentials", get(api_keys::list).post(api_keys::create))
+        .route("/v1/admin/credentials/{name}/revoke", post(api_keys::revoke))
         .route("/v1/exchanges", post(exchanges::create))
         .route("/v1/schedules", post(schedules::create).get(schedules::find))
         .route("/v1/schedules/{id}", get(schedules::get))
@@ -220,8 +274,9 @@ pub(crate) fn router(
         .route("/v1/dry-runs/exchanges", post(dry_runs::exchange))
         .route("/v1/transactions/{id}", get(statements::outcome))
         .merge(Document::routes(document));
-    kanjo_http::refuse_unknown_parameters(router, &document())
-        .route_layer(axum::middleware::from_fn_with_state(api.clone(), monitoring::count))
+    router
+        // One layer for all checks: axum clones the inner layers of each on every request.
+        .route_layer(axum::middleware::from_fn_with_state(api.clone(), serve))
         .fallback(async || ApiError::from(kanjo_auth::Denial::Path))
         .with_state(api)
 }
@@ -244,6 +299,7 @@ pub(crate) fn router(
         (name = "events", description = "What has happened, and its delivery to webhooks."),
         (name = "dry runs", description = "The fee and the outcome that a request would have. A refusal \
             is the same problem as for the request itself."),
+        (name = "access", description = "The API keys of the manager's clients."),
         (name = "monitoring", description = "Health probes and metrics."),
     ),
     paths(
@@ -254,7 +310,10 @@ pub(crate) fn router(
         movements::find, splits::create, exchanges::create, statements::outcome,
         refunds::refund_split, batches::create,
         actions::freeze, actions::lift, actions::chargeback, actions::get,
-        events::list, webhooks::list, webhooks::deliveries, webhooks::parked, webhooks::replay,
+        events::list, webhooks::list, webhooks::get, webhooks::create, webhooks::update,
+        webhooks::remove, webhooks::rotate_secret, webhooks::retire_secrets,
+        deliveries::deliveries, deliveries::parked, deliveries::replay,
+        api_keys::list, api_keys::create, api_keys::revoke,
         holds::place, holds::capture, holds::release, holds::get, holds::find,
         holds::increase, holds::decrease, holds::extend,
         schedules::create, schedules::cancel, schedules::get, schedules::find,
@@ -278,7 +337,8 @@ fn document() -> Document {
         }
         if let Some(post) = &mut item.post {
             add_statuses(post, &[408, 413, 415, 422]);
-            if !path.starts_with(dry_runs::PATH_PREFIX) && !path.starts_with("/v1/webhooks/") {
+            let off_ledger = [dry_runs::PATH_PREFIX, "/v1/webhooks", ADMIN_PREFIX];
+            if !off_ledger.iter().any(|prefix| path.starts_with(prefix)) {
                 document_idempotency(post);
             }
         }

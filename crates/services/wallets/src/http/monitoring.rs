@@ -1,19 +1,21 @@
 //! Health probes, the status and Prometheus metrics.
 
 use super::command::REPLAYED_HEADER;
-use super::{Api, finish};
+use super::{Api, ROUTES, finish};
 use crate::manager::{Manager, Mode};
-use crate::service::Service;
 use crate::webhooks::Monitors;
 use axum::Json;
-use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::Next;
+use axum::extract::State;
+use axum::http::Method;
 use axum::response::Response;
 use kanjo_api::health::{ManagerStatus, Problem};
+use kanjo_auth::audit::signing::DAY_MS;
 use kanjo_auth::audit::writer::AuditLog;
+use kanjo_auth::routes::Right;
 use kanjo_client::{ClientError, now_ms};
 use kanjo_events::Progress;
 use kanjo_http::monitor::{metrics_response, readiness_response};
+use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -29,34 +31,40 @@ const READINESS_TTL: Duration = Duration::from_secs(1);
 const WEBHOOK_LAG_BLOCKS: u64 = 10_000;
 /// The number of days before a certificate expires from which that is reported.
 const CERTIFICATE_WARNING_DAYS: u64 = 30;
-const DAY_MS: u64 = 86_400_000;
 
 /// The result of a readiness check. The error is a stable code.
 type Readiness = Result<(), &'static str>;
 
+/// The labels of a response, all of which have few values.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct Labels {
+    method: &'static str,
+    route: &'static str,
+    status: u16,
+}
+
 /// The counters of a server, and its latest readiness check.
 #[derive(Default)]
 pub(super) struct Monitor {
-    /// By method, route and status, all of which have few values.
-    responses: Family<[(&'static str, String); 3], Counter>,
+    responses: Family<Labels, Counter>,
     replays: Counter,
     readiness: Arc<Mutex<Option<(Instant, Readiness)>>>,
 }
 
-pub(super) async fn count(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let route =
-        request.extensions().get::<MatchedPath>().map_or("", MatchedPath::as_str).to_owned();
-    let method = request.method().to_string();
-    let response = next.run(request).await;
-    let labels =
-        [("method", method), ("route", route), ("status", response.status().as_str().to_owned())];
-    api.monitor.responses.get_or_create(&labels).inc();
-    api.monitor.replays.inc_by(response.headers().contains_key(REPLAYED_HEADER).into());
-    response
+impl Monitor {
+    pub(super) fn count(&self, method: &Method, route: &str, response: &Response) {
+        let is_it =
+            |it: &&(&str, &str, Right)| it.1 == route && (it.0 == "POST") != method.is_safe();
+        let (method, route, _) = ROUTES.iter().find(is_it).unwrap_or(&("", "", Right::Open));
+        self.responses
+            .get_or_create(&Labels { method, route, status: response.status().as_u16() })
+            .inc();
+        self.replays.inc_by(response.headers().contains_key(REPLAYED_HEADER).into());
+    }
 }
 
 /// Returns the reason why payments would fail, if there is one.
-fn readiness(service: &Arc<Service>) -> Readiness {
+fn readiness(Api { service, sharing, .. }: &Api) -> Readiness {
     if service.custodian.audit_log().and_then(AuditLog::write_error).is_some() {
         return Err("audit_unavailable");
     }
@@ -76,7 +84,11 @@ fn readiness(service: &Arc<Service>) -> Readiness {
     }?;
     let manager = Manager::new(service, Mode::Blocking).map_err(|_| "signing_unavailable")?;
     let key = manager.key_on_ledger(manager.user).map_err(|_| "ledger_unavailable")?;
-    key.and_then(|key| manager.snapshot.key(key)).map(drop).ok_or("wrong_key")
+    key.and_then(|key| manager.snapshot.key(key)).ok_or("wrong_key")?;
+    if !sharing.is_current() {
+        sharing.synchronize();
+    }
+    sharing.is_current().then_some(()).ok_or("settings_unavailable")
 }
 
 /// Reports that the process runs.
@@ -90,7 +102,7 @@ pub(super) async fn live() -> &'static str {
 #[utoipa::path(get, path = "/health/ready", tag = "monitoring", operation_id = "get_readiness",
     responses((status = 200, description = "`ready`.", body = String, content_type = "text/plain"),
         (status = 503, description = "`ledger_unavailable`, `wrong_chain`, `not_registered`, `wrong_key`, \
-            `signing_unavailable` or `audit_unavailable`.",
+            `signing_unavailable`, `settings_unavailable` or `audit_unavailable`.",
             body = String, content_type = "text/plain")))]
 pub(super) async fn ready(State(api): State<Arc<Api>>) -> Response {
     readiness_response(latest_readiness(api).await.err())
@@ -102,7 +114,7 @@ async fn latest_readiness(api: Arc<Api>) -> Readiness {
     let check = move || match *latest {
         Some((at, readiness)) if at.elapsed() < READINESS_TTL => readiness,
         _ => {
-            let readiness = readiness(&api.service);
+            let readiness = readiness(&api);
             latest.insert((Instant::now(), readiness)).1
         }
     };
@@ -139,14 +151,22 @@ fn certificate_problem(expires_ms: u64) -> Option<Problem> {
     (days < CERTIFICATE_WARNING_DAYS).then(|| Problem::new("certificate_expiring", message))
 }
 
-/// Lists what needs attention: `not_ready`, `webhook_failing`, `webhook_lagging`, `webhook_parked`
-/// and `certificate_expiring`.
+/// Lists what needs attention: `not_ready`, `webhook_failing`, `webhook_lagging`, `webhook_parked`,
+/// `settings_not_shared` and `certificate_expiring`.
 #[utoipa::path(get, path = "/v1/status", tag = "monitoring", operation_id = "get_status",
     responses((status = 200, description = "The status.", body = ManagerStatus)))]
 pub(super) async fn status(State(api): State<Arc<Api>>) -> Json<ManagerStatus> {
     let not_ready = |code| Problem::new("not_ready", format!("Payments would fail: {code}."));
     let mut problems = Vec::from_iter(latest_readiness(api.clone()).await.err().map(not_ready));
-    for (name, (_, monitor)) in api.webhooks.lock().iter() {
+    let unshared = |cause| {
+        let message = format!(
+            "Changes of keys, limits and webhooks do not reach the manager's other processes or \
+             the ledger's backup, and no process takes the webhooks over: {cause}"
+        );
+        Problem::new("settings_not_shared", message)
+    };
+    problems.extend(api.sharing.health().problem.filter(|_| problems.is_empty()).map(unshared));
+    for (name, (_, monitor)) in &api.webhooks.monitors() {
         problems.extend(webhook_problems(name, monitor.progress()));
     }
     problems.extend(api.gate.certificate_expires_ms().and_then(certificate_problem));
@@ -179,7 +199,13 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let count = api.blocking(|manager| Ok(manager.snapshot.keys.len())).await.unwrap_or(0);
     keys.set(i64::try_from(count).unwrap_or(i64::MAX));
     registry.register("signing_keys", "Keys that are open; more than 1 during a rotation", keys);
-    register_webhooks(&mut registry, &api.webhooks);
+    let unshared = Gauge::<i64>::default();
+    unshared.set(api.sharing.health().problem.is_some().into());
+    registry.register("settings_failing", "1 while the settings cannot be shared", unshared);
+    let delivering = Gauge::<i64>::default();
+    delivering.set(api.webhooks.is_delivering().into());
+    registry.register("delivering", "1 at the process that delivers the webhooks", delivering);
+    register_webhooks(&mut registry, &api.webhooks.monitors());
     kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
     metrics_response(&registry)
 }
@@ -188,7 +214,7 @@ fn register_webhooks(registry: &mut Registry, monitors: &Monitors) {
     type ByName<T> = Family<[(&'static str, String); 1], T>;
     let [delivered, failures] = [(); 2].map(|()| ByName::<Counter>::default());
     let [failing, pending, parked] = [(); 3].map(|()| ByName::<Gauge>::default());
-    for (name, (_, monitor)) in monitors.lock().iter() {
+    for (name, (_, monitor)) in monitors {
         let (labels, it) = ([("webhook", name.clone())], monitor.progress());
         delivered.get_or_create(&labels).inc_by(it.delivered);
         failures.get_or_create(&labels).inc_by(it.delivery_failures);

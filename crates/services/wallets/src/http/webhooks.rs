@@ -1,30 +1,45 @@
-//! The state of the webhooks, their latest attempts, and the replay of what they have parked.
+//! Webhooks: their settings, their secrets and their state.
+//!
+//! # Invariants
+//! - A client that chooses a URL gets all events there, so it needs the scope `read-all` too.
+//! - It names no file of this machine. Its URL has TLS, so the manager sends nothing to a service
+//!   of its own network that has no public certificate. The exception is loopback, for a client
+//!   that is on this machine itself.
 
-use super::{Api, finish};
+use super::Api;
+use super::command::Body;
 use crate::problem::{self, Result};
-use crate::webhooks::Webhook as Files;
-use axum::Json;
-use axum::body::Bytes;
+use crate::webhooks::{Webhook as Files, WebhookError, WebhookSettings};
 use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::{Extension, Json};
 use kanjo_api::events::EventId;
-use kanjo_events::{AttemptRecord, Monitor, ParkedEvent};
+use kanjo_auth::{Denial, Principal, Scope};
+use kanjo_events::secrets::Secrets;
+use kanjo_events::{Endpoint, Monitor, RelayError};
 use kanjo_http::ApiError;
-use kanjo_http::extract::{Path, Query};
+use kanjo_http::extract::Path;
 use serde::{Deserialize, Serialize};
-use std::ops::Bound;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
 use utoipa::{IntoParams, ToSchema};
 
-/// Number of parked events in a page.
-const PAGE_SIZE: usize = 100;
+/// Maximum length of a URL, in bytes, and maximum number of patterns.
+const URL_BYTES_MAX: usize = 2_048;
+const TYPES_MAX: usize = 64;
 
-/// A receiver of the manager's events. The counts are those since this process started.
+/// A receiver of the manager's events. The counts start again when no process has run for a while.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Webhook {
     /// Its name.
     #[schema(examples("shop"))]
     name: String,
+    /// The scheme, host and port of its URL, the rest of which may be secret. Null while its
+    /// settings are unreadable.
+    #[schema(examples("https://shop.example:443"))]
+    receiver: Option<String>,
+    /// The patterns of the types that it gets; all types if there is none.
+    types: Vec<String>,
     /// The latest failure, as long as something waits for a retry or delivery has stopped.
     problem: Option<String>,
     /// Events that were delivered.
@@ -39,42 +54,56 @@ pub(super) struct Webhook {
     blocks_behind: u64,
 }
 
-/// The webhooks of this process.
+/// The webhooks of the manager.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct WebhookList {
     /// The webhooks, by name.
     webhooks: Vec<Webhook>,
 }
 
-/// An attempt to deliver an event.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Delivery {
-    /// The event.
-    event: EventId,
-    /// Its type.
-    #[serde(rename = "type")]
-    #[schema(examples("payment.succeeded"))]
-    kind: String,
-    /// The time of the attempt, in milliseconds since 1970-01-01 UTC.
-    time_ms: u64,
-    /// Why it failed; null if the event was delivered.
-    failure: Option<String>,
+/// A webhook to add.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct NewWebhook {
+    /// A name that no other webhook has.
+    #[schema(pattern = "^[0-9A-Za-z_-]{1,64}$", examples("shop"))]
+    name: String,
+    /// Each event is sent here as a POST. It needs `https`, unless both it and the client are on
+    /// the manager's machine.
+    #[schema(max_length = 2048, examples("https://shop.example/hook"))]
+    url: String,
+    /// Only events of these types, such as `payment.succeeded`, `hold.*` or `*.declined`.
+    #[serde(default)]
+    #[schema(max_items = 64, examples(json!(["payment.*"])))]
+    types: Vec<String>,
+    /// Start after this event or block. The default is now.
+    #[serde(default)]
+    after: Option<EventId>,
 }
 
-/// A page of attempts.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct DeliveryList {
-    /// The attempts.
-    deliveries: Vec<Delivery>,
-    /// Pass as `cursor` to get the next page; null on the last.
-    next_cursor: Option<EventId>,
+/// A change of a webhook. What it does not name stays, and so do the secrets and the progress.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct WebhookChange {
+    /// The new URL.
+    #[serde(default)]
+    #[schema(max_length = 2048, examples("https://shop.example/hook"))]
+    url: Option<String>,
+    /// The new patterns of types; none for all types.
+    #[serde(default)]
+    #[schema(max_items = 64, examples(json!(["payment.*"])))]
+    types: Option<Vec<String>>,
 }
 
-/// The result of a request to replay.
-#[derive(Debug, Serialize, ToSchema)]
-pub(super) struct Replay {
-    /// The number of events that will be sent again. Any that fail stay parked.
-    events: usize,
+/// The newest secret of a webhook.
+#[derive(Serialize, ToSchema)]
+pub(super) struct WebhookSecret {
+    /// The webhook's name.
+    #[schema(examples("shop"))]
+    name: String,
+    /// The receiver verifies requests with it, as in Standard Webhooks. No route shows it again.
+    #[schema(examples("whsec_…"))]
+    secret: String,
 }
 
 /// The path of a webhook.
@@ -86,119 +115,228 @@ pub(super) struct WebhookPath {
     name: String,
 }
 
-/// The position in a list of parked events.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ParkedQuery {
-    /// The `next_cursor` of the previous page.
-    cursor: Option<EventId>,
-}
+/// The body of a request that has no fields.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Empty {}
 
-/// The events to replay.
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ReplayQuery {
-    /// Only this event; by default all that are parked.
-    event: Option<EventId>,
-}
-
-impl Api {
-    fn webhook(&self, path: &WebhookPath) -> Result<(Files, Monitor)> {
-        let found = self.webhooks.lock().get(&path.name).cloned();
-        found.ok_or_else(|| problem::unknown_value("webhook", "name", &path.name))
-    }
-}
-
-fn unreadable(error: kanjo_events::RelayError) -> ApiError {
-    let detail = "The manager cannot use its parked events; its log has the reason.";
+pub(super) fn unusable(error: impl std::fmt::Display) -> ApiError {
+    let detail = "The manager cannot use the files of the webhook; its log has the reason.";
     problem::unavailable("webhook_unavailable", error, detail)
 }
 
-/// Lists the webhooks with their state. An operator adds one with `kanjo wallets-manager webhook`.
+fn refusal(error: WebhookError) -> ApiError {
+    let detail = format!("The webhook was not saved: {error}.");
+    match error {
+        WebhookError::Name(_) => ApiError::bad_request(detail, "name"),
+        WebhookError::Type(..) => ApiError::bad_request(detail, "types"),
+        WebhookError::TooMany => problem::invalid("too_many_webhooks", &detail, "name"),
+        WebhookError::Relay(RelayError::Endpoint(_) | RelayError::Setting(_)) => {
+            let detail = "The URL must look like https://host/path, with no user name or fragment.";
+            ApiError::bad_request(detail, "url")
+        }
+        WebhookError::Relay(error) => unusable(error),
+    }
+}
+
+/// Returns the endpoint at `url`, if `client` may choose it.
+fn endpoint(client: &Principal, url: String) -> Result<Endpoint> {
+    let has_tls = url.get(..8).is_some_and(|it| it.eq_ignore_ascii_case("https://"));
+    if url.len() > URL_BYTES_MAX || !(has_tls || client.address().is_loopback()) {
+        return Err(ApiError::bad_request("Use an https URL of at most 2,048 bytes.", "url"));
+    }
+    Ok(Endpoint { url, ..Endpoint::default() })
+}
+
+/// Checks that `client` may decide which events go where.
+fn check_reader(client: &Principal, types: &[String]) -> Result<()> {
+    if types.len() > TYPES_MAX {
+        return Err(ApiError::bad_request("Name at most 64 patterns of types.", "types"));
+    }
+    let denial = || ApiError::from(Denial::Scope(Scope::ReadAll)).withheld();
+    client.has(Scope::ReadAll).then_some(()).ok_or_else(denial)
+}
+
+fn describe((files, monitor): &(Files, Monitor)) -> Webhook {
+    let (settings, it) = (files.settings().ok(), monitor.progress());
+    Webhook {
+        name: files.name().to_owned(),
+        receiver: settings.as_ref().and_then(|it| it.endpoint.origin()),
+        types: settings.map(|it| it.types).unwrap_or_default(),
+        problem: it.problem,
+        delivered: it.delivered,
+        failures: it.delivery_failures,
+        pending: it.pending,
+        parked: it.parked,
+        blocks_behind: it.node_height.saturating_sub(it.cursor_height),
+    }
+}
+
+fn with_secret(name: &str, secrets: &Secrets) -> impl IntoResponse + use<> {
+    let secret = WebhookSecret { name: name.to_owned(), secret: secrets.newest().to_owned() };
+    ([(header::CACHE_CONTROL, "no-store")], Json(secret))
+}
+
+impl Api {
+    pub(super) fn webhook(&self, path: &WebhookPath) -> Result<(Files, Monitor)> {
+        let found = self.webhooks.monitors().remove(&path.name);
+        found.ok_or_else(|| problem::unknown_value("webhook", "name", &path.name))
+    }
+
+    /// Returns the files of a webhook that the API may change.
+    fn changeable(&self, path: &WebhookPath) -> Result<Files> {
+        let (files, _) = self.webhook(path)?;
+        if files.settings_file().is_symlink() {
+            let detail =
+                "This webhook comes from the deployment, such as a Secret. Change it there.";
+            return Err(
+                ApiError::new(StatusCode::CONFLICT, "webhook_deployed", detail).field("name")
+            );
+        }
+        Ok(files)
+    }
+
+    fn change_secrets(
+        &self,
+        path: &WebhookPath,
+        change: impl FnOnce(&mut Secrets) -> Result<()>,
+    ) -> Result<Secrets> {
+        let file = self.changeable(path)?.secret_file();
+        let mut secrets = Secrets::read(&file).map_err(unusable)?;
+        change(&mut secrets)?;
+        secrets.write(&file).map(|()| secrets).map_err(unusable)
+    }
+
+    fn add_webhook(&self, request: NewWebhook, endpoint: Endpoint) -> Result<Secrets> {
+        let directory = &self.service.keyring.directory;
+        let files = Files::named(directory, &request.name).map_err(refusal)?;
+        if files.exists() {
+            let detail = "A webhook has this name. If you lack its secret, rotate that.";
+            return Err(ApiError::new(StatusCode::CONFLICT, "webhook_exists", detail).field("name"));
+        }
+        let status = self.service.client.on_timeline(None).status();
+        let status = status.map_err(problem::ledger_unavailable)?;
+        let now = EventId::end_of_block(status.height).in_timeline(status.timeline);
+        let after = request.after.unwrap_or(now);
+        if after.height > now.height {
+            return Err(ApiError::bad_request("The ledger has no such block yet.", "after"));
+        }
+        let types = request.types;
+        let settings = WebhookSettings { endpoint, types, ..WebhookSettings::new("", after) };
+        files.save(directory, &settings).map_err(refusal)
+    }
+}
+
+/// Lists the webhooks with their state, whichever process delivers them.
 #[utoipa::path(get, path = "/v1/webhooks", tag = "events", operation_id = "list_webhooks",
     responses((status = 200, description = "The webhooks.", body = WebhookList)))]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<WebhookList> {
-    let describe = |(name, (_, monitor)): (&String, &(Files, Monitor))| {
-        let it = monitor.progress();
-        Webhook {
-            name: name.clone(),
-            problem: it.problem,
-            delivered: it.delivered,
-            failures: it.delivery_failures,
-            pending: it.pending,
-            parked: it.parked,
-            blocks_behind: it.node_height.saturating_sub(it.cursor_height),
+    Json(WebhookList { webhooks: api.webhooks.monitors().values().map(describe).collect() })
+}
+
+/// Returns a webhook with its state.
+#[utoipa::path(get, path = "/v1/webhooks/{name}", tag = "events", operation_id = "get_webhook",
+    params(WebhookPath), responses((status = 200, description = "The webhook.", body = Webhook)))]
+pub(super) async fn get(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<WebhookPath>,
+) -> Result<Json<Webhook>> {
+    Ok(Json(describe(&api.webhook(&path)?)))
+}
+
+/// Adds a webhook, and returns its secret once. The client needs the scope `read-all` too.
+#[utoipa::path(post, path = "/v1/webhooks", tag = "events", operation_id = "create_webhook",
+    request_body = NewWebhook,
+    responses((status = 200, description = "Its secret.", body = WebhookSecret), (status = 409)))]
+pub(super) async fn create(
+    State(api): State<Arc<Api>>,
+    Extension(client): Extension<Principal>,
+    Body(request): Body<NewWebhook>,
+) -> Result<impl IntoResponse> {
+    check_reader(&client, &request.types)?;
+    let (name, endpoint) = (request.name.clone(), endpoint(&client, request.url.clone())?);
+    let (secrets, _) = api.change(move |api| api.add_webhook(request, endpoint)).await?;
+    Ok(with_secret(&name, &secrets))
+}
+
+/// Changes the URL or the types of a webhook. The client needs the scope `read-all` too.
+#[utoipa::path(post, path = "/v1/webhooks/{name}", tag = "events", operation_id = "update_webhook",
+    params(WebhookPath), request_body = WebhookChange,
+    responses((status = 200, description = "The webhook.", body = Webhook), (status = 409)))]
+pub(super) async fn update(
+    State(api): State<Arc<Api>>,
+    Extension(client): Extension<Principal>,
+    Path(path): Path<WebhookPath>,
+    Body(WebhookChange { url, types }): Body<WebhookChange>,
+) -> Result<Json<Webhook>> {
+    check_reader(&client, types.as_deref().unwrap_or_default())?;
+    let endpoint = url.map(|url| endpoint(&client, url)).transpose()?;
+    let change = api.change_everywhere(move |api| {
+        let files = api.changeable(&path)?;
+        let mut settings = files.settings().map_err(unusable)?;
+        settings.types = types.unwrap_or(settings.types);
+        match endpoint {
+            // The operator has chosen its certificates for that receiver only.
+            Some(new) if new.origin() == settings.endpoint.origin() => {
+                settings.endpoint.url = new.url
+            }
+            Some(new) => settings.endpoint = new,
+            None => {}
         }
+        files.save(&api.service.keyring.directory, &settings).map_err(refusal)?;
+        api.webhook(&path)
+    });
+    Ok(Json(describe(&change.await?)))
+}
+
+/// Removes a webhook with its parked events, and lists the others.
+#[utoipa::path(post, path = "/v1/webhooks/{name}/remove", tag = "events", operation_id = "remove_webhook",
+    params(WebhookPath),
+    responses((status = 200, description = "The other webhooks.", body = WebhookList), (status = 409)))]
+pub(super) async fn remove(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<WebhookPath>,
+    Body(Empty {}): Body<Empty>,
+) -> Result<Json<WebhookList>> {
+    api.change_everywhere(move |api| api.changeable(&path)?.remove().map_err(unusable)).await?;
+    Ok(list(State(api)).await)
+}
+
+/// Adds a secret, and returns it once. Each request is signed with all of the webhook's secrets,
+/// until the old ones are retired.
+#[utoipa::path(post, path = "/v1/webhooks/{name}/rotate-secret", tag = "events", operation_id = "rotate_webhook_secret",
+    params(WebhookPath),
+    responses((status = 200, description = "The new secret.", body = WebhookSecret), (status = 409)))]
+pub(super) async fn rotate_secret(
+    State(api): State<Arc<Api>>,
+    Path(path): Path<WebhookPath>,
+    Body(Empty {}): Body<Empty>,
+) -> Result<impl IntoResponse> {
+    let rotate = |secrets: &mut Secrets| match secrets.rotate() {
+        Err(RelayError::Setting(_)) => {
+            let detail = "The webhook has four secrets. Retire the old ones first.";
+            Err(problem::invalid("too_many_secrets", detail, "name"))
+        }
+        rotated => rotated.map_err(unusable),
     };
-    Json(WebhookList { webhooks: api.webhooks.lock().iter().map(describe).collect() })
+    let name = path.name.clone();
+    let (secrets, _) = api.change(move |api| api.change_secrets(&path, rotate)).await?;
+    Ok(with_secret(&name, &secrets))
 }
 
-/// Lists the latest 200 attempts of a webhook since this process started, newest first.
-#[utoipa::path(get, path = "/v1/webhooks/{name}/deliveries", tag = "events", operation_id = "list_deliveries",
-    params(WebhookPath), responses((status = 200, description = "The attempts.", body = DeliveryList)))]
-pub(super) async fn deliveries(
+/// Stops signing with all secrets but the newest.
+#[utoipa::path(post, path = "/v1/webhooks/{name}/retire-secrets", tag = "events", operation_id = "retire_webhook_secrets",
+    params(WebhookPath),
+    responses((status = 200, description = "The webhook.", body = Webhook), (status = 409)))]
+pub(super) async fn retire_secrets(
     State(api): State<Arc<Api>>,
     Path(path): Path<WebhookPath>,
-) -> Result<Json<DeliveryList>> {
-    let describe = |AttemptRecord { event, kind, time_ms, failure }| Delivery {
-        event,
-        kind,
-        time_ms,
-        failure,
+    Body(Empty {}): Body<Empty>,
+) -> Result<Json<Webhook>> {
+    let retire = |secrets: &mut Secrets| {
+        secrets.retire();
+        Ok(())
     };
-    let deliveries = api.webhook(&path)?.1.attempts().into_iter().map(describe).collect();
-    Ok(Json(DeliveryList { deliveries, next_cursor: None }))
-}
-
-/// Lists the last attempt of each event that a webhook has parked, oldest event first.
-#[utoipa::path(get, path = "/v1/webhooks/{name}/parked", tag = "events", operation_id = "list_parked_events",
-    params(WebhookPath, ParkedQuery),
-    responses((status = 200, description = "A page of attempts.", body = DeliveryList)))]
-pub(super) async fn parked(
-    State(api): State<Arc<Api>>,
-    Path(path): Path<WebhookPath>,
-    Query(query): Query<ParkedQuery>,
-) -> Result<Json<DeliveryList>> {
-    let store = api.webhook(&path)?.0.parked();
-    finish(spawn_blocking(move || {
-        let ids = store.ids().map_err(unreadable)?;
-        let start = query.cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        let page: Vec<_> = ids.range((start, Bound::Unbounded)).take(PAGE_SIZE).copied().collect();
-        let mut deliveries = Vec::new();
-        for id in &page {
-            let Some(ParkedEvent { event, kind, time_ms, failure, .. }) =
-                store.get(*id).map_err(unreadable)?
-            else {
-                continue;
-            };
-            deliveries.push(Delivery { event, kind, time_ms, failure: Some(failure) });
-        }
-        let next_cursor = page.last().filter(|it| Some(*it) != ids.last()).copied();
-        Ok(Json(DeliveryList { deliveries, next_cursor }))
-    }))
-    .await
-}
-
-/// Sends parked events once more, within a few seconds. They arrive after later events of their
-/// wallets.
-#[utoipa::path(post, path = "/v1/webhooks/{name}/replay", tag = "events", operation_id = "replay_parked_events",
-    params(WebhookPath, ReplayQuery),
-    responses((status = 200, description = "The replay is requested.", body = Replay)))]
-pub(super) async fn replay(
-    State(api): State<Arc<Api>>,
-    Path(path): Path<WebhookPath>,
-    Query(ReplayQuery { event }): Query<ReplayQuery>,
-    body: Bytes,
-) -> Result<Json<Replay>> {
-    // An event that is named in the body would be ignored, and all would be replayed.
-    if !matches!(&*body, b"" | b"{}") {
-        return Err(ApiError::bad_request("Send no body; name an event as ?event=ID.", "body"));
-    }
-    let store = api.webhook(&path)?.0.parked();
-    match (finish(spawn_blocking(move || store.replay(event))).await.map_err(unreadable)?, event) {
-        (0, Some(event)) => {
-            Err(problem::unknown_value("parked event", "event", &event.to_string()))
-        }
-        (events, _) => Ok(Json(Replay { events })),
-    }
+    let change = move |api: &Api| api.change_secrets(&path, retire).and(api.webhook(&path));
+    Ok(Json(describe(&api.change_everywhere(change).await?)))
 }

@@ -4,6 +4,7 @@
 //! processes and of keys in a PKCS#11 token are in `testing/apps`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
+mod administration;
 mod api;
 mod events;
 mod interbank;
@@ -16,3 +17,4 @@ mod payments;
 mod rig;
 mod rotation;
 mod set_up;
+mod several;

@@ -20,6 +20,8 @@ impl Watched {
             let text = String::from_utf8_lossy(piece);
             let target = text.strip_prefix("GET ").or(text.strip_prefix("POST "));
             let path = target.and_then(|it| it.split([' ', '?']).next());
+            // Timers make these, however many requests there are.
+            let path = path.filter(|it| !["/v1/shared-settings", "/v1/feed/tip"].contains(it));
             seen.lock().unwrap().extend(path.map(str::to_owned));
             Fate::Answered
         });

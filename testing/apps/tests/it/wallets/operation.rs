@@ -8,7 +8,7 @@ use super::receiver::receiver;
 use super::set_up::{DOLLAR, command, dollars};
 use super::{App, kanjo, start};
 use kanjo_apps::{get, output};
-use kanjo_harness::wait;
+use kanjo_harness::{RunningProcess, wait};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
@@ -106,10 +106,79 @@ fn a_webhook_is_told_of_a_restore_and_nothing_takes_one_token_for_another() {
 }
 
 #[test]
+fn a_running_manager_outlasts_a_restore_and_the_backup_rebuilds_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let [node, api] = [(); 2].map(|()| format!("127.0.0.1:{}", kanjo_testing::free_port()));
+    let start = |args: &str| {
+        let mut command = command(dir.path(), args);
+        command.env("KANJO_PASSPHRASE", "a long passphrase");
+        RunningProcess::start(command)
+    };
+    let operate = |args: &str| run(&dir, &format!("{args} --node http://{node}"));
+    let issue = |symbol: &str, decimals: u8| {
+        let options = "--name X --issuer operator --charter regulated";
+        operate(&format!("token create {symbol} --decimals {decimals} {options}"));
+        operate(&format!("token issue {symbol} manager 1000"));
+    };
+    let serve = |data: &str| {
+        let access = format!("--node http://{node} --api-key-file {data}/node.key");
+        start(&format!("wallets-manager serve --data {data} --listen {api} {access}"))
+    };
+    let ledger = start(&format!("node --data bank --listen {node} --init Bank"));
+    run(&dir, "backup keygen keys");
+    operate("wallets-manager init --data a --ledger bank");
+    let (manager, key) = (serve("a"), std::fs::read_to_string(dir.path().join("a/api.key")));
+    let admin = App { url: format!("http://{api}"), key: key.unwrap().trim().into() };
+    let (shop, types) = (admin.create_key("shop", &["submit", "fund"]), Arc::new(Mutex::default()));
+    let received: Arc<Mutex<Vec<Value>>> = types.clone();
+    let url = receiver(move |mut event| {
+        received.lock().unwrap().push(event["type"].take());
+        204
+    });
+    admin.post("webhooks", "", json!({ "name": "erp", "url": url, "types": ["top_up.*"] })).ok();
+    shop.post("customers", "", json!({ "external_id": "alice" })).ok();
+    let height = operate("status")["height"].take();
+    let top_up = |events: usize| {
+        let paid = shop.post("top-ups", "", with(dollars("5.00"), "token", "EUR")).ok();
+        wait("it is delivered", || types.lock().unwrap().len() >= events);
+        assert_eq!([&paid["token"], &paid["amount"]], ["EUR", "5.00"]);
+    };
+    issue("EUR", 2);
+    top_up(1);
+    ledger.terminate();
+    run(&dir, "backup --data bank --to backup --key keys/backup.key");
+
+    let restore = || {
+        std::fs::remove_dir_all(dir.path().join("bank")).unwrap();
+        let source = "--from backup --key keys/restore.key";
+        run(&dir, &format!("restore {source} --data bank --height {height}"));
+        run(&dir, "restore confirm --data bank --accept-data-loss");
+        let ledger = start(&format!("node --data bank --listen {node}"));
+        // The number that EUR had is now that of JPY.
+        issue("JPY", 0);
+        issue("EUR", 2);
+        ledger
+    };
+    let ledger = restore();
+    top_up(3);
+    assert_eq!(*types.lock().unwrap(), ["top_up.succeeded", "ledger.restored", "top_up.succeeded"]);
+    assert_eq!(operate("balance manager --token JPY")["balances"][0]["balance_minor"], "1000");
+
+    manager.terminate();
+    ledger.terminate();
+    let _ledger = restore();
+    operate("wallets-manager init --data b --ledger bank --key a/signing-key.json");
+    let _manager = serve("b");
+    top_up(4);
+    assert_eq!(each(&admin.get("webhooks").ok()["webhooks"], "name"), json!(["erp"]));
+}
+
+#[test]
 fn the_key_from_a_rotation_and_the_ledger_rebuild_a_lost_directory() {
     let bank = Bank::create(None);
     let (process, app) = bank.serve("a", &bank.dev.api);
     app.open_accounts();
+    bank.run("wallets-manager limit shop --data a --daily-max JPY=1010");
     let options = "--home kanjo-dev/home";
     for key in ["second", "third"] {
         bank.run(&format!("key new {key} {options}"));
@@ -130,9 +199,11 @@ fn the_key_from_a_rotation_and_the_ledger_rebuild_a_lost_directory() {
     assert_eq!(bank.fail(&format!("{init} --key fourth"))["error"]["code"], "wrong_key");
     let (_process, app) = bank.serve("again", &bank.dev.api);
     let key = std::fs::read_to_string(bank.dev.dir.path().join("again/api.key")).unwrap();
-    let app = App { key: key.trim().into(), ..app };
+    // The shop keeps its key, its limit, and the 1,000 that it has paid today.
+    app.post("payments", "", yen("11")).is(403, "signing_limit");
     app.post("payments", "", yen("7")).ok();
-    assert_eq!([app.balance("alice"), app.balance("treasury")], ["993", "4000"]);
+    let admin = App { key: key.trim().into(), ..app };
+    assert_eq!([admin.balance("alice"), admin.balance("treasury")], ["993", "4000"]);
 }
 
 #[test]

@@ -127,10 +127,12 @@ fn two_processes_serve_while_a_key_in_a_token_is_rotated_across_crashes() {
         assert_eq!(bank.run(&rotate("a", &second))["retired"][0]["pkcs11"], first);
     });
     let trades = trades.into_inner();
+    wait("the other process gives up the old key", || {
+        text(&b, "/metrics").contains("kanjo_wallets_signing_keys 1")
+    });
     let report = bank.run(&rotate("b", &second));
     assert_eq!([&report["customers"], &report["rotated"]], [IDLE + 2 + trades, 0], "{report}");
     assert_eq!((bank.users_with(&old).len(), bank.users_with(&new).len()), (0, IDLE + 3 + trades));
-    assert!(text(&b, "/metrics").contains("kanjo_wallets_signing_keys 1"));
     bank.run("wallets-manager audit --data a --rotation");
 
     // A process that has missed the rotation says so, and takes no customer for a stranger.

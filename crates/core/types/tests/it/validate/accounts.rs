@@ -1,6 +1,7 @@
 //! Validation of labels, refunds, local schedules and idempotency keys.
 
 use super::*;
+use kanjo_types::batch_signature;
 use kanjo_types::idempotency::may_have_key;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::{CalendarUnit, OnInsufficientFunds, Recurrence};
@@ -111,6 +112,11 @@ proptest! {
     #[test]
     fn no_key_is_overlooked(mut signed in common::signed(), key in "[!-~]{1,128}") {
         signed.body.idempotency_key = Some(key);
+        prop_assert!(may_have_key(&codec::to_bytes(&signed)));
+        let batch = [1, 2].map(|blinding| (signed.body.id(), [blinding; 32]));
+        if let Some(first) = signed.signatures.first_mut() {
+            first.assertion = batch_signature::tree(&batch).unwrap().1.pop().map(Box::new);
+        }
         prop_assert!(may_have_key(&codec::to_bytes(&signed)));
     }
 }

@@ -85,6 +85,18 @@ impl App {
         self.send("GET", &format!("/v1/{path}"), "", "").unwrap()
     }
 
+    /// Returns the same client at the server of `other`.
+    pub fn at(&self, other: &Self) -> Self {
+        Self { url: other.url.clone(), key: self.key.clone() }
+    }
+
+    /// Creates an API key, and returns its client.
+    #[track_caller]
+    pub fn create_key(&self, name: &str, scopes: &[&str]) -> Self {
+        let created = self.post("admin/credentials", "", json!({ "name": name, "scopes": scopes }));
+        Self { url: self.url.clone(), key: created.ok()["key"].as_str().unwrap().into() }
+    }
+
     /// Creates alice with 1,000 JPY, and a shop.
     pub fn open_accounts(&self) {
         for name in ["alice", "shop"] {

@@ -13,6 +13,7 @@ use kanjo_types::policy::Fee;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, Amount, PublicKey, UserId, WalletId};
 use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry, Settings};
+use kanjo_wallets::rebuild::Ancestry;
 use kanjo_wallets::rotation::{self, Options};
 use kanjo_wallets::setup::{self, FIRST_CLIENT, FIRST_SCOPES, RANDOM_PASSPHRASE_COST};
 use kanjo_wallets::webhooks::{Webhook, WebhookSettings};
@@ -90,8 +91,24 @@ impl Manager {
 
     /// Starts a second manager of the same customers, from a copy of the directory.
     pub fn copy(&self, node: &Client) -> Result<Self, StartError> {
+        let (files, directory) = self.back_up();
+        self.serve_from(files, directory, node)
+    }
+
+    /// Returns a copy of the directory as it is now, for [`Manager::serve_from`].
+    pub fn back_up(&self) -> (TempDir, Directory) {
         let (files, directory) = new_directory();
         kanjo_testing::copy_dir(self.directory.path(), directory.path());
+        (files, directory)
+    }
+
+    /// Starts another manager of the same customers.
+    pub fn serve_from(
+        &self,
+        files: TempDir,
+        directory: Directory,
+        node: &Client,
+    ) -> Result<Self, StartError> {
         Ok(Self {
             user: self.user,
             treasury: self.treasury,
@@ -104,11 +121,24 @@ impl Manager {
         })
     }
 
+    /// Starts a manager that has nothing but `key`, which this one has now, and the ledger.
+    pub fn rebuild(&self, ledger: &Ledger, key: &KeyFile) -> Self {
+        let (files, directory) = new_directory();
+        private_dir(directory.path()).unwrap();
+        let [from, to] = [&self.directory, &directory].map(|it| it.path().join(PASSPHRASE_FILE));
+        std::fs::copy(from, to).unwrap();
+        let ancestry = Ancestry::read(&ledger.client, ledger.genesis.chain_id(), key.public());
+        let settings = ancestry.unwrap().with(Settings::new(key_entry(key.public())));
+        let key = key.clone().renamed(&settings.key_name(key.public())).unwrap();
+        KeyStore::new(directory.path()).save(&key).unwrap();
+        directory.create(&ledger.genesis, &settings).unwrap();
+        self.serve_from(files, directory, &ledger.client).unwrap()
+    }
+
     /// Restarts the manager on a new port, with its files as a kill would leave them: what it
     /// writes while it stops is lost.
     pub fn crash_and_restart(self) -> Self {
-        let (files, directory) = new_directory();
-        kanjo_testing::copy_dir(self.directory.path(), directory.path());
+        let (files, directory) = self.back_up();
         drop(self.server);
         Self { server: serve(&directory, &self.node).unwrap(), directory, _files: files, ..self }
     }
