@@ -21,8 +21,8 @@ use kanjo_cli_kit::output::text::{bold, dim, note};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
-use kanjo_client::Optional as _;
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
+use kanjo_client::{Client, ClientError, Optional as _};
 use kanjo_custody::{parse_limit, pkcs11};
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, Genesis, Operation, PublicKey, UserId, WalletId};
@@ -132,7 +132,8 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
     if own.is_empty() {
         // A lost directory has shared a key of the plain name, and names are never reused.
         let successor = format!("{FIRST_CLIENT}@{}", kanjo_auth::now_ms() / 1_000);
-        let is_rebuilt = is_registered && args.key.is_some();
+        let is_rebuilt =
+            is_registered && has_shared_settings(&session.client, user).unwrap_or(true);
         let name = if is_rebuilt { &successor } else { FIRST_CLIENT };
         add_api_key(own, name, &FIRST_SCOPES, &key_file)?;
     }
@@ -154,6 +155,10 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         ctx.suggest(&format!("token issue TOKEN {} AMOUNT", args.name));
         ctx.suggest(&format!("wallets-manager serve --data {data}"));
     })
+}
+
+fn has_shared_settings(client: &Client, user: UserId) -> Result<bool, ClientError> {
+    Ok(!client.shared_settings(user, "", &[], None)?.entries.is_empty())
 }
 
 /// Refuses a `--key` that the directory does not have, which would be ignored.

@@ -7,7 +7,6 @@ const NO_ROW: &str = "The row does not exist, or the client may not read it.";
 #[rustfmt::skip]
 pub(super) const CODES: &[Code] = &[
     Code(403, "not_owner", "The present key of the user has not signed the shared settings."),
-    Code(403, "not_custodian", "The user may not share settings: no operator has given it a quota of users."),
     Code(404, "unknown_wallet", NO_ROW),
     Code(404, "unknown_user", NO_ROW),
     Code(404, "unknown_state", "The wallet never held the token, or the version does not exist."),

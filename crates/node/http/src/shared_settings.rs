@@ -10,13 +10,14 @@ use super::Api;
 use super::extract::Query;
 use super::feed::binary;
 use super::lookup::blocking;
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use kanjo_api::schema;
-use kanjo_auth::now_ms;
 use kanjo_auth::shared_settings::{Entry, POSITIONS_MAX, Position, StoreError, Update};
+use kanjo_auth::{Denial, Principal, Scope, now_ms};
 use kanjo_http::ApiError;
 use kanjo_http::extract::read_body;
 use kanjo_types::quota::Resource;
@@ -27,6 +28,9 @@ use utoipa::IntoParams;
 
 /// Maximum size of an update, in bytes: a full page, and the largest entry.
 const BODY_BYTES_MAX: usize = 1 << 20;
+/// The size up to which any user may fill the store, in bytes. Users are easy to create, so the
+/// rest is for those whom an operator has singled out.
+const OPEN_BYTES_MAX: usize = 64 << 20;
 /// The most by which a version may be ahead of this node's clock, in milliseconds. A thief of the
 /// key could otherwise write a version that nothing supersedes.
 const LEAD_MAX_MS: u64 = 3_600_000;
@@ -71,20 +75,28 @@ impl Selection {
     }
 }
 
+fn full(message: String) -> ApiError {
+    ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, "settings_full", message)
+}
+
 /// Checks that `update` is signed by its owner, and that the owner may store it.
 fn check(api: &Api, selection: &Selection, update: &Update) -> Result<(), ApiError> {
-    let forbidden = |code, message, field| {
-        Err(ApiError::new(StatusCode::FORBIDDEN, code, message).field(field).withheld())
-    };
     let (user, store) = (selection.user, api.gate.shared_settings());
     let digest = Update::digest(api.reader.chain(), user, &update.entries);
     if !selection.key(api)?.is_some_and(|it| signature::verify(&it, &digest, &update.signature)) {
-        return forbidden("not_owner", "The user's present key has not signed this.", "body");
+        let message = "The user's present key has not signed this.";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "not_owner", message)
+            .field("body")
+            .withheld());
     }
-    if !store.knows(user) && !api.reader.ledger.read().has_own_quota(user, Resource::Users) {
-        let message = "Only a user whom an operator has given a quota of users can share settings. \
-            Have one run 'kanjo user quota USER --set users=unlimited'.";
-        return forbidden("not_custodian", message, "user");
+    if store.bytes() > OPEN_BYTES_MAX
+        && !api.reader.ledger.read().has_own_quota(user, Resource::Users)
+    {
+        return Err(full(
+            "The rest of the store is for users whom an operator has given a quota of users. Have \
+             one run 'kanjo user quota USER --set users=unlimited'."
+                .to_owned(),
+        ));
     }
     let version_max = (now_ms() + LEAD_MAX_MS).saturating_mul(1_000);
     let is_early = |entry: &Entry| {
@@ -110,9 +122,7 @@ fn save(api: &Api, entries: Vec<(UserId, Entry)>) -> Result<(), ApiError> {
         let message = format!("An entry was not stored: {error}.");
         match error {
             StoreError::TooLarge => ApiError::bad_request(message, "body"),
-            StoreError::Full => {
-                ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, "settings_full", message)
-            }
+            StoreError::Full => full(message),
         }
     })
 }
@@ -130,8 +140,8 @@ pub(super) async fn list(
     selection.page(&api)
 }
 
-/// Stores settings that the user's key has signed, and returns a page like `GET`. It is safe to
-/// repeat.
+/// Stores settings that the user's key has signed, and returns a page like `GET`. It needs the
+/// scope `submit` too, and is safe to repeat.
 #[utoipa::path(post, path = "/v1/shared-settings", tag = "access", operation_id = "update_shared_settings",
     params(Selection),
     request_body(content = schema::Binary, content_type = "application/octet-stream"),
@@ -139,9 +149,13 @@ pub(super) async fn list(
         (status = 404), (status = 422)))]
 pub(super) async fn update(
     State(api): State<Arc<Api>>,
+    Extension(client): Extension<Principal>,
     Query(selection): Query<Selection>,
     body: Body,
 ) -> Result<Response, ApiError> {
+    if !client.has(Scope::Submit) {
+        return Err(ApiError::from(Denial::Scope(Scope::Submit)).withheld());
+    }
     selection.positions()?;
     let update = codec::from_bytes::<Update>(&read_body(body, BODY_BYTES_MAX).await?);
     let update = update.map_err(|it| ApiError::bad_request(format!("No update: {it}."), "body"))?;

@@ -146,10 +146,10 @@ impl Store {
         matching.map(|(_, (_, entry))| entry.clone()).collect()
     }
 
-    /// Returns whether `owner` has stored anything.
+    /// Returns the size of all entries, in bytes.
     #[must_use]
-    pub fn knows(&self, owner: UserId) -> bool {
-        self.state.lock().owners.contains_key(&owner)
+    pub fn bytes(&self) -> usize {
+        self.state.lock().bytes
     }
 
     /// Replaces an entry, whichever version it has.

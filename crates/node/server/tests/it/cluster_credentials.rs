@@ -6,7 +6,7 @@ use crate::common::{TestLedger, admin, key, request};
 use kanjo_api::SubmitOutcome;
 use kanjo_api::access::CreateKeyRequest;
 use kanjo_api::health::ALLOW_STALE_HEADER;
-use kanjo_auth::shared_settings::{Entry, Update};
+use kanjo_auth::shared_settings::{Entry, Update, VALUE_BYTES_MAX};
 use kanjo_auth::{ApiKey, AuthDir, ClientAuth, Credential, Credentials, Scopes};
 use kanjo_backup::{Backup, RestoreKey, Target};
 use kanjo_client::{Client, ClientError, Limits};
@@ -248,10 +248,6 @@ fn shared_settings_need_their_owner_and_a_majority_and_reach_a_member_that_was_d
         let page = client.shared_settings(owner, "settings/", &[], None);
         Vec::from_iter(page.iter().flat_map(|it| &it.entries).map(|it| it.version))
     };
-    assert_eq!(store(cluster.client(leader), 1, 1), Err("not_custodian".into()));
-    let quota = Operation::SetQuota { user: owner, resource: Resource::Users, limit: Some(10) };
-    let quota = cluster.draft(0).operation(quota).sign(&key(0)).unwrap();
-    assert_eq!(cluster.record(leader, &quota), Some(ResultCode::Ok));
     assert_eq!(store(cluster.client(leader), 0, 1), Err("not_owner".into()), "not the operator");
     assert_eq!(store(cluster.client(leader), 1, u64::MAX), Err("bad_request".into()));
 
@@ -270,5 +266,28 @@ fn shared_settings_need_their_owner_and_a_majority_and_reach_a_member_that_was_d
         cluster.supervise();
         versions(cluster.client(absent)) == [5]
     });
+    cluster.stop_all();
+}
+
+#[test]
+fn only_a_user_with_a_quota_of_users_can_fill_the_shared_settings() {
+    let mut cluster = Cluster::new(1, 0, 4);
+    cluster.start_all();
+    let (leader, body) = (cluster.wait_leader(), cluster.transaction(1, 0, 1).body);
+    let (client, chain, owner) = (cluster.client(leader), body.chain, body.author);
+    let store = |number: usize| {
+        let (name, value) = (number.to_string(), vec![0; VALUE_BYTES_MAX]);
+        let entries = vec![Entry { name, version: 1, expires_ms: None, is_volatile: true, value }];
+        let signature = key(1).sign(&Update::digest(chain, owner, &entries));
+        let stored =
+            client.shared_settings(owner, "none", &[], Some(&Update { entries, signature }));
+        stored.err().map(|it| it.code().unwrap().to_owned())
+    };
+    let refused = (0..).find_map(|number| store(number).map(|code| (number, code)));
+    assert_eq!(refused, Some((128, "settings_full".into())), "64 MiB");
+    let quota = Operation::SetQuota { user: owner, resource: Resource::Users, limit: Some(10) };
+    let quota = cluster.draft(0).operation(quota).sign(&key(0)).unwrap();
+    assert_eq!(cluster.record(leader, &quota), Some(ResultCode::Ok));
+    assert_eq!(store(128), None);
     cluster.stop_all();
 }

@@ -137,7 +137,8 @@ fn a_start_resumes_after_a_kill_during_the_set_up_or_a_request() {
     node.terminate();
 
     // The settings are the last file that a set-up writes before it registers the manager.
-    for name in ["wallets-manager.json", "audit", "api.key", "customers.cache"] {
+    let later = ["audit", "api.key", "customers.cache", "shared-settings.log"];
+    for name in later.into_iter().chain(["wallets-manager.json"]) {
         std::fs::rename(dir.join("bank/wallets").join(name), dir.join(name)).unwrap();
     }
     std::fs::remove_dir_all(dir.join("bank/wallets/auth")).unwrap();
