@@ -40,10 +40,12 @@ pub(super) const NODE_KEY_FILE: &str = "node.key";
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  \
     kanjo wallets-manager init --data ./manager --ledger ./bank\n  \
-    kanjo wallets-manager init --data ./manager --genesis genesis.json --draft manager.json\n\n\
+    kanjo wallets-manager init --data ./manager --genesis genesis.json --draft manager.json\n  \
+    kanjo wallets-manager init --data ./again --ledger ./bank --key signing-key.json\n\n\
     Run it with an operator's key in the home directory, while the ledger runs. It can be\n\
     repeated, and then does only what is missing. The manager's key signs for every customer, so\n\
-    back it up: without it, their money cannot be moved.")]
+    back it up: without it, their money cannot be moved. With that key as --key, the command\n\
+    replaces a lost directory, and needs no operator's key.")]
 #[command(group = clap::ArgGroup::new("source").required(true))]
 pub struct InitArgs {
     #[command(flatten)]

@@ -109,7 +109,9 @@ impl Service {
         let custodian =
             Custodian::open(&keyring.directory.audit(), Durability::Disk, repeat_window_ms);
         let custodian = Arc::new(custodian.map_err(kanjo_auth::AuthError::from)?);
-        let totals = Arc::new(DailyTotals::new(&client, chain, user, run, custodian.clone()));
+        let has_shared = keyring.directory.shared_settings().exists();
+        let totals = DailyTotals::new(&client, chain, user, run, custodian.clone(), has_shared);
+        let totals = Arc::new(totals);
         let customers = CustomerCache::open(&keyring.directory.customer_cache(), chain);
         let session = Session::new(&client, genesis, policy.clone(), customers.timeline());
         Ok(Self {

@@ -82,7 +82,7 @@ pub struct SearchArgs {
     /// The user who gave the external id, if several have used it.
     #[arg(long, value_name = "USER")]
     namespace: Option<String>,
-    /// Maximum number to list. The payments of one external id are all listed, except those of a
+    /// Maximum number to list. All that an external id finds is listed, except the payments of a
     /// schedule.
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
     limit: u16,

@@ -118,11 +118,14 @@ struct Notification<'a, T> {
     data: &'a T,
 }
 
-/// The notice of a restore. It precedes all events of the restored ledger.
-#[derive(Serialize)]
-struct RestoreNotice {
+/// The notice of a restore, which a webhook gets as `data` before any event of the restored ledger.
+#[derive(Serialize, ToSchema)]
+pub(super) struct RestoreNotice {
+    /// It is the same if the notice is repeated.
     id: EventId,
+    /// Always `ledger.restored`.
     #[serde(rename = "type")]
+    #[schema(pattern = "^ledger[.]restored$")]
     kind: &'static str,
     /// The time of the restore.
     time_ms: u64,
@@ -377,7 +380,7 @@ impl Translator for EventTranslator {
 }
 
 /// Returns a page of events, oldest first. A webhook gets each of them as the member `data`, beside
-/// its `type` and `timestamp`.
+/// its `type` and `timestamp`. After a restore, a webhook also gets a `RestoreNotice`.
 #[utoipa::path(get, path = "/v1/events", tag = "events", operation_id = "list_events",
     params(EventParameters),
     responses((status = 200, description = "The events.", body = EventList), (status = 409), (status = 410)))]

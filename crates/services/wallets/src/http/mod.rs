@@ -322,7 +322,7 @@ fn routes(api: Arc<Api>) -> Router {
         dry_runs::payment, dry_runs::split, dry_runs::hold, dry_runs::refund, dry_runs::exchange,
         monitoring::live, monitoring::ready, monitoring::metrics, monitoring::status,
     ),
-    components(schemas(kanjo_api::TokenRef, kanjo_api::payments::MovementKind))
+    components(schemas(kanjo_api::TokenRef, kanjo_api::payments::MovementKind, events::RestoreNotice))
 )]
 struct Annotations;
 

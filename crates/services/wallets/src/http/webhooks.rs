@@ -89,7 +89,7 @@ pub(super) struct WebhookChange {
     #[serde(default)]
     #[schema(max_length = 2048, examples("https://shop.example/hook"))]
     url: Option<String>,
-    /// The new patterns of types; none for all types.
+    /// The new patterns of types. An empty list stands for all types, and null changes nothing.
     #[serde(default)]
     #[schema(max_items = 64, examples(json!(["payment.*"])))]
     types: Option<Vec<String>>,

@@ -55,17 +55,20 @@ fn account_of(name: &str) -> Option<Account> {
 }
 
 impl DailyTotals {
-    /// Starts counting for `run`. `custodian` has signed nothing yet.
+    /// Starts counting for `run`. `custodian` has signed nothing yet. Unless the directory
+    /// `has_shared` before, the nodes have nothing of what is in its audit log.
     pub(crate) fn new(
         client: &Client,
         chain: ChainId,
         user: UserId,
         run: u64,
         custodian: Arc<Custodian>,
+        has_shared: bool,
     ) -> Self {
         let replica = Replica::new(Link::new(client, chain, user, PREFIX), Store::default());
         let with_total = |it: Account| (it.clone(), custodian.own_total(it.0, &it.1));
-        let restored = Some(accounts(&custodian, now_ms() / DAY_MS).map(with_total).collect());
+        let shared = accounts(&custodian, now_ms() / DAY_MS).filter(|_| has_shared);
+        let restored = Some(shared.map(with_total).collect());
         let state = Mutex::new(State { replica, restored, published_at: Instant::now() });
         Self { run, custodian, state }
     }
@@ -97,7 +100,7 @@ impl DailyTotals {
     fn pull(&self, state: &mut State, snapshot: &Snapshot) -> Result<BTreeSet<Account>> {
         state.replica.pull(snapshot)?;
         let changed = self.absorb(&mut state.replica)?;
-        // What is left was never shared: it is from before a crash, or from an earlier release.
+        // What is left was never shared: it is from just before a crash.
         for ((day, client), amounts) in state.restored.take().unwrap_or_default() {
             self.custodian.deduct_restored(day, &client, &amounts);
         }

@@ -1,11 +1,15 @@
 //! Wallets Managers as processes of their own: their keys and their crashes.
 
+use super::app::each;
 use super::bodies::{funding, yen};
+use super::machine::run;
+use super::receiver::receiver;
+use super::set_up::command;
 use super::{App, kanjo};
 use kanjo_apps::{DevLedger, output};
 use kanjo_harness::{RunningProcess, wait};
 use kanjo_testing::softhsm::SoftHsm;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -140,4 +144,60 @@ fn requests_that_a_crash_interrupts_are_executed_once_by_another_process() {
         doomed.kill();
     });
     assert_eq!(second.balance("shop"), REQUESTS.to_string());
+}
+
+#[test]
+fn copies_that_have_never_shared_their_settings_merge_at_their_first_start() {
+    let (dir, node) = (tempfile::tempdir().unwrap(), kanjo_testing::free_port());
+    let operate = |args: &str| run(&dir, &format!("{args} --node http://127.0.0.1:{node}"));
+    let start = |args: &str| {
+        let mut command = command(dir.path(), args);
+        command.env("KANJO_PASSPHRASE", "a long passphrase");
+        RunningProcess::start(command)
+    };
+    let ledger = start(&format!("node --data bank --listen 127.0.0.1:{node} --init Bank"));
+    operate("wallets-manager init --data a --ledger bank");
+    operate("token create JPY --name Yen --decimals 0 --issuer operator --charter regulated");
+    operate("token issue JPY manager 5000");
+    let create_key = |name: &str, data: &str| {
+        let created = run(&dir, &format!("api-key create {name} --data {data} --scope submit"));
+        App { url: String::new(), key: created["key"].as_str().unwrap().into() }
+    };
+    let [till, thief] = ["till", "thief"].map(|name| create_key(name, "a"));
+    kanjo_testing::copy_dir(&dir.path().join("a"), &dir.path().join("b"));
+    let key = std::fs::read_to_string(dir.path().join("a/api.key")).unwrap();
+    let serve = |data: &str| {
+        let access = format!("--node http://127.0.0.1:{node} --api-key-file a/node.key");
+        let process =
+            start(&format!("wallets-manager serve --data {data} --listen 127.0.0.1:0 {access}"));
+        let url = process.announcement["api"].as_str().unwrap().to_owned();
+        (process, App { url, key: key.trim().into() })
+    };
+    let [(process_a, a), (process_b, b)] = ["a", "b"].map(serve);
+    a.open_accounts();
+    till.at(&a).post("payments", "", yen("60")).ok();
+    till.at(&b).post("payments", "", yen("50")).ok();
+    [process_a, process_b, ledger].into_iter().for_each(RunningProcess::terminate);
+
+    // Release 0.1.0 wrote none of these.
+    for data in ["a", "b", "bank/auth"] {
+        std::fs::remove_file(dir.path().join(data).join("shared-settings.log")).unwrap();
+    }
+    let _ledger = start(&format!("node --data bank --listen 127.0.0.1:{node}"));
+    let url = receiver(|_| 204);
+    for (data, limit, webhook) in [("a", 120, "erp"), ("b", 900, "crm")] {
+        run(&dir, &format!("wallets-manager limit till --data {data} --daily-max JPY={limit}"));
+        operate(&format!("wallets-manager webhook {webhook} --url {url} --data {data}"));
+    }
+    run(&dir, "api-key revoke thief --data b");
+    let local = create_key("local", "b");
+    let [(_a, a), (_b, b)] = ["a", "b"].map(serve);
+    for app in [&a, &b] {
+        let webhooks = || each(&app.get("webhooks").ok()["webhooks"], "name");
+        wait("it has both webhooks", || webhooks() == json!(["crm", "erp"]));
+        thief.at(app).post("payments", "", yen("1")).is(401, "unauthenticated");
+        local.at(app).post("payments", "", yen("1")).ok();
+        till.at(app).post("payments", "", yen("11")).is(403, "signing_limit");
+    }
+    till.at(&b).post("payments", "", yen("10")).ok();
 }
