@@ -24,6 +24,7 @@ use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, send_cosigned};
 use kanjo_client::keys::{KdfCost, KeyFile, KeyStore, Passphrase, Protection};
 use kanjo_client::{Client, ClientError, Optional as _};
 use kanjo_custody::{parse_limit, pkcs11};
+use kanjo_types::record::Record;
 use kanjo_types::signature::KeyKind;
 use kanjo_types::{Access, Genesis, Operation, PublicKey, UserId, WalletId};
 use kanjo_wallets::directory::{Directory, KEY_NAME, KeyEntry, Settings};
@@ -127,7 +128,8 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
             say!("Have an operator sign and submit it. Then repeat this command without --draft.");
         });
     }
-    if is_new && is_registered {
+    let is_found = is_new && is_registered;
+    if is_found {
         name_manager(ctx, &mut session, &args.name, user)?;
     }
     ctx.home.add_manager(chain, treasury, directory.path())?;
@@ -148,7 +150,8 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         "key_file": key_file, "webhook_secret_file": secret_file, "sent": sent,
     });
     ctx.output(&json, || {
-        say!("Set up a Wallets Manager in {}.", bold(&data.to_string()));
+        let what = if is_found { "Rebuilt the" } else { "Set up a" };
+        say!("{what} Wallets Manager in {}.", bold(&data.to_string()));
         say!("  user      {user}, named {}", args.name);
         say!("  treasury  {treasury}");
         say!("  API key   {}, with all scopes", key_file.display());
@@ -187,7 +190,8 @@ fn check_name_is_free(session: &Session, name: &str, user: Option<UserId>) -> Cl
     let message = format!("'{name}' is the local name of another user, {other}");
     Err(CliError::new("name_taken", message).hint(
         "if that is a manager whose directory is lost, pass its present key to 'kanjo \
-         wallets-manager init --key'; for a further manager, pass --name NAME",
+         wallets-manager init --key', or after a restore its key at the time of the backup; for a \
+         further manager, pass --name NAME",
     ))
 }
 
@@ -239,12 +243,30 @@ fn create(
     let mut settings = Settings::new(KeyEntry { public_key, pkcs11: uri, passphrase_file });
     if args.key.is_some() {
         settings = ancestry(session, public_key)?.with(settings);
+        check_is_present(session, &settings)?;
     }
     check_name_is_free(session, &args.name, Some(settings.user(session.status.chain)))?;
     if let Some(key) = new_file {
         KeyStore::new(path).save(&key.renamed(&settings.key_name(public_key))?)?;
     }
     Ok(directory.create(genesis, &settings)?)
+}
+
+/// Refuses a key that a rotation has replaced, and says so if the key is no manager's.
+fn check_is_present(session: &Session, settings: &Settings) -> CliResult {
+    let (id, key) = (settings.user(session.status.chain), settings.newest_key());
+    match session.client.user(id).optional()?.map(|it| it.current.record) {
+        Some(Record::User(user)) if user.access != Access::Single(key) => {
+            let message = format!("the manager {id} has been rotated, and no longer has this key");
+            Err(CliError::new("retired_key", message)
+                .hint("pass its present key, which its directory had as signing-key-….json"))
+        }
+        Some(_) => Ok(()),
+        None => {
+            note("note: no manager on this ledger has this key, so this is for a new one");
+            Ok(())
+        }
+    }
 }
 
 /// Reads what the rotations have left behind that led to `key`.

@@ -249,5 +249,6 @@ fn conclude(report: &Report) {
         say!("  Destroy an old key only if you do not need it for them either.");
     } else {
         say!("✓ No user of the ledger has an old key, so the old keys can be destroyed.");
+        say!("  Keep them while you keep a backup from before the rotation: it needs them.");
     }
 }

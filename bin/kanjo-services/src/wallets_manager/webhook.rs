@@ -4,6 +4,7 @@ use super::DataArg;
 use crate::events::{DeliveryArgs, Start, parse_start, relay_error};
 use clap::Args;
 use kanjo_api::events::EventId;
+use kanjo_auth::files::{read_private, write_private};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
@@ -112,13 +113,17 @@ fn save(
 }
 
 /// Points the webhook `default` at `url`, and returns the file of its secret. One that exists keeps
-/// all its other settings.
+/// all its other settings. A repeat with the same URL undoes no change or removal since.
 pub(super) fn set_default(
     directory: &Directory,
     session: &Session,
     url: &str,
 ) -> CliResult<PathBuf> {
     let webhook = Webhook::named(directory, "default").map_err(webhook_error)?;
+    let last_url = directory.path().join("default-webhook.url");
+    if read_private(&last_url).is_ok_and(|it| *it == url.as_bytes()) {
+        return Ok(webhook.secret_file());
+    }
     let mut settings = if webhook.exists() {
         webhook.settings().map_err(webhook_error)?
     } else {
@@ -130,6 +135,7 @@ pub(super) fn set_default(
         let error = webhook_error(error);
         CliError { message: format!("the webhook's URL: {}", error.message), ..error }
     })?;
+    write_private(&last_url, url.as_bytes())?;
     Ok(webhook.secret_file())
 }
 

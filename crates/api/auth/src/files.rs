@@ -120,7 +120,13 @@ impl FileVersion {
     /// Returns the current version of the file at `path`.
     #[must_use]
     pub fn of(path: &Path) -> Self {
-        match fs::metadata(path) {
+        Self::from(fs::metadata(path))
+    }
+}
+
+impl From<std::io::Result<fs::Metadata>> for FileVersion {
+    fn from(metadata: std::io::Result<fs::Metadata>) -> Self {
+        match metadata {
             Ok(it) => Self::Present(it.ino(), it.size(), it.mode(), (it.ctime(), it.ctime_nsec())),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::Missing,
             Err(_) => Self::Unreadable,

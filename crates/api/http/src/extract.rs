@@ -149,7 +149,12 @@ pub fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, ApiError> {
         is_visible && (1..=KEY_BYTES_MAX).contains(&key.len()) && values.next().is_none()
     };
     let detail = "Send one Idempotency-Key of 1 to 255 visible ASCII characters, such as a UUID.";
-    value.to_str().ok().filter(is_valid).map(Some).ok_or(ApiError::bad_request(detail, KEY_HEADER))
+    value
+        .to_str()
+        .ok()
+        .filter(is_valid)
+        .map(Some)
+        .ok_or_else(|| ApiError::bad_request(detail, KEY_HEADER))
 }
 
 /// Receives a body of at most `bytes_max`, which is a multiple of 1 KiB.

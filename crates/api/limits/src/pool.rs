@@ -110,9 +110,16 @@ impl Pool {
 impl Lease {
     /// Records that `client` has used the entry. A successful use ends its probation.
     pub fn renew(&self, client: ClientId, is_success: bool) {
-        let mut state = self.pool.0.lock();
-        if let Some(entry) = state.remove(self.id) {
-            state.clock += 1;
+        let state = &mut *self.pool.0.lock();
+        state.clock += 1;
+        // Every request comes here twice, and nearly always for the same client.
+        if let Some(entry) = state.entries.get_mut(&self.id).filter(|it| it.client == client)
+            && let Some(holder) = state.holders.get_mut(&client)
+        {
+            holder.segment(entry).remove(&(entry.used, self.id));
+            (entry.used, entry.is_proven) = (state.clock, entry.is_proven || is_success);
+            holder.segment(entry).insert((entry.used, self.id));
+        } else if let Some(entry) = state.remove(self.id) {
             let (used, is_proven) = (state.clock, entry.is_proven || is_success);
             state.insert(self.id, Entry { client, used, is_proven, ..entry });
         }

@@ -47,8 +47,9 @@ impl ThroughputWindow {
     }
 
     fn forget(&mut self, now: Instant) {
-        let old = self.completed.partition_point(|(at, _)| *at + LATENCY < now);
-        self.sum -= self.completed.drain(..old).map(|(_, amount)| amount).sum::<usize>();
+        while let Some((_, amount)) = self.completed.pop_front_if(|(at, _)| *at + LATENCY < now) {
+            self.sum -= amount;
+        }
     }
 }
 
@@ -72,11 +73,22 @@ impl Throttle {
     /// The number of requests that may always be in flight.
     const REQUESTS_MIN: usize = 64;
 
+    fn take_room(self: &Arc<Self>) -> Option<Admitted> {
+        let mut window = self.window.lock();
+        (window.room(Self::REQUESTS_MIN, Instant::now()) > 0).then(|| {
+            window.begin(1);
+            Admitted(self.clone())
+        })
+    }
+
     /// Waits until a request may run. Cancelling the wait gives up its place.
     ///
     /// # Errors
     /// Returns [`WAITED_TOO_LONG`] after [`WAIT_MAX`].
     pub async fn admit(self: &Arc<Self>, client: &str) -> Result<Admitted, LimitError> {
+        if let Some(admitted) = self.turn.try_lock().ok().and_then(|_turn| self.take_room()) {
+            return Ok(admitted);
+        }
         let line = {
             let mut lines = self.lines.lock();
             lines.retain(|_, line| line.strong_count() > 0);
@@ -87,11 +99,12 @@ impl Throttle {
         let admit = async {
             let _first = line.lock().await;
             let _turn = self.turn.lock().await;
-            while self.window.lock().room(Self::REQUESTS_MIN, Instant::now()) == 0 {
-                self.has_completed.notified().await;
+            loop {
+                match self.take_room() {
+                    Some(admitted) => return admitted,
+                    None => self.has_completed.notified().await,
+                }
             }
-            self.window.lock().begin(1);
-            Admitted(self.clone())
         };
         tokio::time::timeout(WAIT_MAX, admit).await.map_err(|_| WAITED_TOO_LONG)
     }

@@ -118,7 +118,7 @@ pub struct CreateArgs {
     url_token: bool,
     /// Also admit the key at the Wallets Manager in this directory, with the same scopes, so that a
     /// clerk signs in to the console once. Revoking it at the nodes ends it there too.
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["url_token", "certificate"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["url_token", "certificate", "users", "zones"])]
     manager: Option<PathBuf>,
 }
 
@@ -185,6 +185,12 @@ pub(crate) fn check_new(path: &Path) -> CliResult {
     }
 }
 
+/// Returns whether `dir` is that of a Wallets Manager which has run there, and does not now.
+fn is_stopped_manager(dir: &Path) -> bool {
+    let audit = std::fs::File::open(dir.join("audit"));
+    dir.join(WALLETS_MANAGER_FILE).exists() && audit.is_ok_and(|it| it.try_lock().is_ok())
+}
+
 /// Opens the credentials of the Wallets Manager in `dir`, if it would take the new one. Otherwise
 /// the nodes would use up the name for nothing.
 fn open_manager(dir: &Path, args: &CreateArgs) -> CliResult<Files> {
@@ -195,6 +201,11 @@ fn open_manager(dir: &Path, args: &CreateArgs) -> CliResult<Files> {
     let is_same = |it: &PathBuf| it.canonicalize().ok() == dir.canonicalize().ok();
     if args.location.data.iter().any(is_same) {
         return Err(CliError::usage("--data names the nodes, and --manager the Wallets Manager"));
+    }
+    if is_stopped_manager(dir) {
+        note(
+            "warning: no Wallets Manager runs from --manager, so none admits the key until one does",
+        );
     }
     let files = Files::open(&[dir.to_owned()], &[])?;
     let trial =
@@ -384,11 +395,7 @@ fn revoke_in_files(
             until one does; to reach them now, repeat this without --data",
         );
     }
-    let is_stopped = |dir: &PathBuf| {
-        let audit = std::fs::File::open(dir.join("audit"));
-        dir.join(WALLETS_MANAGER_FILE).exists() && audit.is_ok_and(|it| it.try_lock().is_ok())
-    };
-    if dirs.iter().all(is_stopped) && !dirs.is_empty() {
+    if dirs.iter().all(|dir| is_stopped_manager(dir)) && !dirs.is_empty() {
         note(
             "warning: no Wallets Manager runs from this directory, so its other processes accept \
             the credential until one does; to reach them now, repeat this in one of theirs",

@@ -28,6 +28,7 @@
 //! | `date` | calendar dates |
 //! | `access` + `signature` + `passkey` | keys; each signature scheme uses the one key type |
 //! | `self_test`, `id`, `idempotency` | known-answer tests, and identifiers |
+//! | `batch_signature` | one signature for several transactions |
 //! | `field`, `row_key` | checks of single fields; row keys and version links |
 //! | `relation` + `row` + `expression` | user tables; a definition holds values, which have types |
 //! | `policy`, `label`, `netting`, `contract` | token policies, labels, netting and the EVM |

@@ -1,17 +1,18 @@
 //! Webhook secrets and signatures, as in Standard Webhooks.
 //!
-//! A secret file is private and has one `whsec_…` secret per line, newest first. The relay reads it
-//! for every request and signs with every secret, so a rotation needs no restart, and the receiver
-//! can switch at any time during it.
+//! A secret file is private and has one `whsec_…` secret per line, newest first. The relay checks
+//! it for every request and signs with every secret, so a rotation needs no restart, and the
+//! receiver can switch at any time during it.
 
 use crate::RelayError;
 use crate::error::random;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kanjo_auth::files::{read_private, write_private};
-use standardwebhooks::Webhook;
+use kanjo_auth::files::{FileVersion, read_private, write_private};
+use parking_lot::Mutex;
+use ring::hmac;
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 const PREFIX: &str = "whsec_";
@@ -37,9 +38,9 @@ impl From<Secrets> for Vec<String> {
     }
 }
 
-fn is_secret(text: &str) -> bool {
-    let key = text.strip_prefix(PREFIX).and_then(|key| STANDARD.decode(key).ok());
-    key.map(Zeroizing::new).is_some_and(|key| KEY_BYTES.contains(&key.len()))
+fn key_of(secret: &str) -> Option<Zeroizing<Vec<u8>>> {
+    let key = secret.strip_prefix(PREFIX).and_then(|key| STANDARD.decode(key).ok());
+    key.map(Zeroizing::new).filter(|key| KEY_BYTES.contains(&key.len()))
 }
 
 impl Secrets {
@@ -60,7 +61,8 @@ impl Secrets {
         let bytes = read_private(path)?;
         let lines = str::from_utf8(&bytes).unwrap_or_default().split_whitespace();
         let secrets = Self(lines.map(str::to_owned).collect::<Vec<_>>().into());
-        if (1..=SECRETS_MAX).contains(&secrets.count()) && secrets.0.iter().all(|it| is_secret(it))
+        if (1..=SECRETS_MAX).contains(&secrets.count())
+            && secrets.0.iter().all(|it| key_of(it).is_some())
         {
             return Ok(secrets);
         }
@@ -107,15 +109,35 @@ impl Secrets {
         self.0.len()
     }
 
-    /// Returns the value of the header `webhook-signature`.
-    pub(crate) fn sign(
-        &self,
-        id: &str,
-        time_s: i64,
-        body: &[u8],
-    ) -> Result<String, standardwebhooks::WebhookError> {
-        let signatures = self.0.iter().map(|secret| Webhook::new(secret)?.sign(id, time_s, body));
-        Ok(signatures.collect::<Result<Vec<_>, _>>()?.join(" "))
+    fn keys(&self) -> Vec<hmac::Key> {
+        let keys = self.0.iter().filter_map(|it| key_of(it));
+        keys.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key)).collect()
+    }
+}
+
+/// Signs requests with the secrets that a file has at that moment.
+#[derive(Debug)]
+pub(crate) struct Signer {
+    file: PathBuf,
+    keys: Mutex<(FileVersion, Vec<hmac::Key>)>,
+}
+
+impl Signer {
+    pub(crate) fn open(file: PathBuf) -> Result<Self, RelayError> {
+        let keys = Mutex::new((FileVersion::of(&file), Secrets::read(&file)?.keys()));
+        Ok(Self { file, keys })
+    }
+
+    /// Returns the value of the header `webhook-signature`. The library of Standard Webhooks is
+    /// not used for it, because its SHA-256 is slow; the tests verify with that library.
+    pub(crate) fn sign(&self, id: &str, time_s: i64, body: &[u8]) -> Result<String, RelayError> {
+        let (version, mut keys) = (FileVersion::of(&self.file), self.keys.lock());
+        if keys.0 != version {
+            *keys = (version, Secrets::read(&self.file)?.keys());
+        }
+        let content = [format!("{id}.{time_s}.").as_bytes(), body].concat();
+        let sign = |key| format!("v1,{}", STANDARD.encode(hmac::sign(key, &content)));
+        Ok(Vec::from_iter(keys.1.iter().map(sign)).join(" "))
     }
 }
 
@@ -133,9 +155,14 @@ mod tests {
     #[test]
     fn a_signature_matches_the_reference_vector_during_a_rotation() {
         const SIGNATURE: &str = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=";
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("secret");
+        Secrets::generate().unwrap().write(&file).unwrap();
+        let signer = Signer::open(file.clone()).unwrap();
         let sign = |secrets: &Secrets| {
+            secrets.write(&file).unwrap();
             let body = br#"{"test": 2432232314}"#;
-            secrets.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, body).unwrap()
+            signer.sign("msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, body).unwrap()
         };
         let mut secrets = read("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw\n").unwrap();
         assert_eq!(sign(&secrets), SIGNATURE);

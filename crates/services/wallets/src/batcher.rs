@@ -27,10 +27,10 @@ use tokio::sync::oneshot;
 
 /// Maximum number of transactions in a batch.
 const BATCH_MAX: usize = 256;
-/// The number of batches in flight at which the next one waits, and so grows.
-const IN_FLIGHT: usize = 2;
-/// The time after which it goes ahead anyway, if one of the threads is free.
-const WAIT_MAX: Duration = Duration::from_millis(20);
+/// While other batches are in flight, the next one waits until it fills a signature, or for this
+/// long. Smaller batches cost more at the manager and at the node than their overlap gains.
+const WAIT_MAX: Duration = Duration::from_millis(8);
+const FULL: usize = kanjo_types::batch_signature::BATCH_MAX;
 const THREADS: usize = 8;
 
 /// A transaction with all that its signing needs.
@@ -104,7 +104,9 @@ impl Queue {
                 None if state.is_stopping => return None,
                 None => self.has_changed.wait(&mut state),
                 Some(first)
-                    if state.in_flight < IN_FLIGHT || first.arrival.elapsed() >= WAIT_MAX =>
+                    if state.in_flight == 0
+                        || state.jobs.len() >= FULL
+                        || first.arrival.elapsed() >= WAIT_MAX =>
                 {
                     break first.order.session.clone();
                 }
@@ -115,7 +117,8 @@ impl Queue {
             }
         };
         let is_alike = |job: &&Job| Arc::ptr_eq(&job.order.session, &session);
-        let count = state.jobs.iter().take(BATCH_MAX).take_while(is_alike).count();
+        let alike = state.jobs.iter().take(BATCH_MAX).take_while(is_alike).count();
+        let count = if alike < FULL { alike } else { alike - alike % FULL };
         state.in_flight += 1;
         if count < state.jobs.len() {
             self.has_changed.notify_one();
@@ -155,7 +158,7 @@ impl Batcher {
         let (reply, submission) = oneshot::channel();
         let mut state = self.queue.state.lock();
         state.jobs.push_back(Job { order, arrival: Instant::now(), reply });
-        if state.jobs.len() == 1 {
+        if matches!(state.jobs.len(), 1 | FULL) {
             self.queue.has_changed.notify_one();
         }
         submission

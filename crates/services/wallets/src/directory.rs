@@ -10,12 +10,13 @@
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
 //! DIR/shared-settings.log    the settings as this directory last shared them with the others
 //! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
+//! DIR/default-webhook.url    the URL that `init --webhook` was last given
 //! DIR/api.key, node.key      its first API key, and its own for the nodes
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
 pub use kanjo_auth::client_of;
-use kanjo_auth::files::{FileVersion, read_private, write_private};
+use kanjo_auth::files::{read_private, write_private};
 use kanjo_auth::{AuthDir, AuthError};
 use kanjo_custody::Limits;
 use kanjo_types::{Access, ChainId, Genesis, PublicKey, UserId};
@@ -233,10 +234,6 @@ impl Directory {
 
     pub(crate) fn customer_cache(&self) -> PathBuf {
         self.0.join("customers.cache")
-    }
-
-    pub(crate) fn settings_version(&self) -> FileVersion {
-        FileVersion::of(&self.settings_path())
     }
 
     pub(crate) fn shared_settings(&self) -> PathBuf {

@@ -15,6 +15,8 @@ use kanjo_custody::{KeySource, SigningKey, SigningKeyError};
 use kanjo_limits::RecentMap;
 use kanjo_types::{PublicKey, UserId};
 use parking_lot::Mutex;
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -80,7 +82,7 @@ pub struct Keyring {
     pub(crate) directory: Directory,
     /// The passphrase or PIN of the keys that have no file for it.
     passphrase: Option<Passphrase>,
-    loaded: Mutex<(FileVersion, Arc<Snapshot>)>,
+    loaded: Mutex<Arc<Loaded>>,
 }
 
 impl std::fmt::Debug for Keyring {
@@ -98,10 +100,11 @@ impl Keyring {
         directory: Directory,
         passphrase: Option<Passphrase>,
     ) -> Result<Self, KeyringError> {
-        let (version, settings) = (directory.settings_version(), directory.settings()?);
+        let ((file, version), settings) = (open_settings(&directory), directory.settings()?);
         let open = |entry| open_key(&directory, &settings, &entry, passphrase.as_ref());
         let keys = settings.keys().into_iter().map(open).collect::<Result<_, _>>()?;
-        let loaded = Mutex::new((version, Snapshot::new(settings, keys)));
+        let loaded =
+            Mutex::new(Arc::new(Loaded { file, version, snapshot: Snapshot::new(settings, keys) }));
         Ok(Self { directory, passphrase, loaded })
     }
 
@@ -172,16 +175,27 @@ impl Keyring {
         Ok(())
     }
 
+    /// Returns the current settings and keys, at less cost than [`Keyring::snapshot`]: it asks only
+    /// whether the file that was read has been changed or replaced. If that is the target of a
+    /// link, it misses a new target until the next snapshot.
+    pub(crate) fn recent(&self) -> Result<Arc<Snapshot>, AuthError> {
+        let loaded = self.loaded.lock().clone();
+        // A file that has been replaced has no name left.
+        let metadata = loaded.file.as_ref().and_then(|it| it.metadata().ok());
+        match metadata.filter(|it| it.nlink() > 0).map(|it| FileVersion::from(Ok(it))) {
+            Some(version) if version == loaded.version => Ok(loaded.snapshot.clone()),
+            _ => self.snapshot(),
+        }
+    }
+
     /// Returns the current settings and keys.
     pub(crate) fn snapshot(&self) -> Result<Arc<Snapshot>, AuthError> {
-        // The system call comes before the lock, which all requests take.
-        let seen = self.directory.settings_version();
         let mut loaded = self.loaded.lock();
-        let version = if seen == loaded.0 { seen } else { self.directory.settings_version() };
-        if loaded.0 != version {
+        if loaded.version != FileVersion::of(&self.directory.settings_path()) {
+            let (file, version) = open_settings(&self.directory);
             let settings = self.directory.settings()?;
             let open = |entry: KeyEntry| {
-                loaded.1.key(entry.public_key).cloned().or_else(|| {
+                loaded.snapshot.key(entry.public_key).cloned().or_else(|| {
                     // The other keys keep working until the rotation replaces them.
                     open_key(&self.directory, &settings, &entry, self.passphrase.as_ref())
                         .inspect_err(|error| tracing::error!(%error, "cannot open a new key"))
@@ -189,10 +203,23 @@ impl Keyring {
                 })
             };
             let keys = settings.keys().into_iter().filter_map(open).collect();
-            *loaded = (version, Snapshot::new(settings, keys));
+            *loaded = Arc::new(Loaded { file, version, snapshot: Snapshot::new(settings, keys) });
         }
-        Ok(Arc::clone(&loaded.1))
+        Ok(loaded.snapshot.clone())
     }
+}
+
+/// A snapshot, with the file of its settings as that was just before they were read.
+struct Loaded {
+    file: Option<File>,
+    version: FileVersion,
+    snapshot: Arc<Snapshot>,
+}
+
+fn open_settings(directory: &Directory) -> (Option<File>, FileVersion) {
+    let file = File::open(directory.settings_path()).ok();
+    let version = file.as_ref().map_or(FileVersion::Unreadable, |it| it.metadata().into());
+    (file, version)
 }
 
 /// Returns the passphrase or PIN in `file`, or else the one that the process was `given`.

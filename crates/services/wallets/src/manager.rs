@@ -49,7 +49,7 @@ pub(crate) struct Manager {
 impl Manager {
     /// Takes the present settings and timeline.
     pub(crate) fn new(service: &Arc<Service>, mode: Mode) -> Result<Self> {
-        let snapshot = service.keyring.snapshot().map_err(problem::signing_unavailable)?;
+        let snapshot = service.keyring.recent().map_err(problem::signing_unavailable)?;
         Ok(Self::with(service, snapshot, service.session(), mode))
     }
 

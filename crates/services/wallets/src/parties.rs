@@ -81,11 +81,13 @@ pub(crate) enum Address {
 
 impl Address {
     pub(crate) fn parse(text: &str) -> Self {
-        let id = text.parse().map(Self::Customer).or_else(|_| text.parse().map(Self::Wallet));
-        match id {
-            Ok(id) => id,
-            Err(_) if text == TREASURY => Self::Treasury,
-            Err(_) => Self::ExternalId(text.to_owned()),
+        // Most are external ids, for which the parsers would each compose an error.
+        let may_be_id = text.trim().get(..2).is_some_and(|it| it.eq_ignore_ascii_case("kj"));
+        let id = || text.parse().map(Self::Customer).or_else(|_| text.parse().map(Self::Wallet));
+        match may_be_id.then(id) {
+            Some(Ok(id)) => id,
+            _ if text == TREASURY => Self::Treasury,
+            _ => Self::ExternalId(text.to_owned()),
         }
     }
 }

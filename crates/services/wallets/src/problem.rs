@@ -54,7 +54,7 @@ pub(crate) const CODES: &[Code] = &[
     Code(503, LEDGER_UNAVAILABLE, "No node gave a usable answer. This request had no effect, but an earlier one with its key may have."),
     Code(503, "invalid_proof", "A node's answer contradicts the genesis. Nothing was signed."),
     Code(503, "webhook_unavailable", "The files of the webhook are unusable."),
-    Code(503, "settings_not_shared", "The change holds at this process, but the nodes do not have it yet."),
+    Code(503, "settings_not_shared", "The nodes do not have the change. `detail` says whether it holds at this process."),
     Code(503, "signing_unavailable", "The PKCS#11 token, the limits or the random number generator failed. Nothing was signed."),
 ];
 

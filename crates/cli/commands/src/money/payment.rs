@@ -41,7 +41,7 @@ pub enum PaymentCommand {
     /// List all movements of money, newest first: also top-ups, refunds, reversals and interest.
     #[command(after_help = "Example:\n  kanjo payment movements --external-id order-1042\n  \
         kanjo payment movements shop --kind withdrawal --since 30d\n\n\
-        An external id finds all of its money, with the attempts that were declined.")]
+        An external id finds all of its money, oldest first, and then the declined attempts.")]
     Movements {
         /// The filters.
         #[command(flatten)]

@@ -4,7 +4,7 @@
 use crate::RelayError;
 use crate::error::Failure;
 use crate::message::Message;
-use crate::secrets::Secrets;
+use crate::secrets::Signer;
 use bytes::Bytes;
 use http::{HeaderMap, Request, Uri, header};
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -25,12 +25,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(super) struct Webhook {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     url: Uri,
-    secret_file: PathBuf,
+    signer: Signer,
 }
 
 impl Webhook {
     pub(super) fn new(address: &Address, secret_file: PathBuf) -> Result<Self, RelayError> {
-        Secrets::read(&secret_file)?;
+        let signer = Signer::open(secret_file)?;
         let url = address.url.as_str().parse();
         let url = url.map_err(|_| RelayError::Setting("the URL has an invalid character"))?;
         let mut connector = HttpConnector::new();
@@ -41,7 +41,7 @@ impl Webhook {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(tls.https_or_http().enable_http1().wrap_connector(connector));
-        Ok(Self { client, url, secret_file })
+        Ok(Self { client, url, signer })
     }
 
     pub(super) async fn send(&self, messages: &[Message]) -> Result<(), Failure> {
@@ -65,7 +65,7 @@ impl Webhook {
     /// Builds one attempt. Each has a new timestamp, because receivers refuse old ones.
     fn request(&self, message: &Message) -> Result<Request<Full<Bytes>>, Failure> {
         let (id, time_s) = (message.id(), jiff::Timestamp::now().as_second());
-        let signature = Secrets::read(&self.secret_file)?.sign(&id, time_s, &message.body)?;
+        let signature = self.signer.sign(&id, time_s, &message.body)?;
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::USER_AGENT, concat!("kanjo-events/", env!("CARGO_PKG_VERSION")))

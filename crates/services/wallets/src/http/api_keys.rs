@@ -127,7 +127,7 @@ pub(super) async fn revoke(
     Path(KeyPath { name }): Path<KeyPath>,
 ) -> Result<Json<CredentialRevocation>> {
     let revoke = move |api: &Api| api.gate.revoke_credential(&client, &name).map_err(refusal);
-    let (revoked, also_revoked) = api.change_everywhere(revoke).await?;
+    let (revoked, also_revoked) = api.require_shared(api.change(revoke).await?)?;
     let (credential, unreachable) = (view(revoked), Vec::new());
     Ok(Json(CredentialRevocation { credential, also_revoked, unreachable }))
 }

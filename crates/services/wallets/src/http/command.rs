@@ -2,6 +2,7 @@
 
 use super::dry_runs::DryRun;
 use super::failures::may_hide_duplicate;
+use super::uncancellable::Uncancellable;
 use super::{Api, finish};
 use crate::batcher::{Order, Submission};
 use crate::directory::client_of;
@@ -172,7 +173,7 @@ impl<T: RequestBody> Command<T> {
         plan: impl Fn(&Manager, Rights, T) -> Result<P> + Send + Sync + 'static,
         render: impl Fn(&Manager, &Receipt) -> Result<R> + Send + Sync + 'static,
     ) -> Result<Response> {
-        self.respond(plan, move |manager, receipt| render(manager, receipt).map(Json)).await
+        self.respond(plan, move |manager, receipt| json(&render(manager, receipt)?)).await
     }
 
     /// Works like [`Command::run`], with a `render` that chooses the status too.
@@ -189,8 +190,8 @@ impl<T: RequestBody> Command<T> {
             }),
             render: Box::new(move |manager, receipt| Ok(render(manager, receipt)?.into_response())),
         });
-        // A task of its own runs to its end even if the client hangs up.
-        finish(tokio::spawn(async move {
+        // It runs to its end even if the client hangs up.
+        Uncancellable::new(async move {
             let _admitted = admitted;
             let session = execution.command.api.service.session();
             match execution.clone().attempt().await {
@@ -200,9 +201,19 @@ impl<T: RequestBody> Command<T> {
                 }
                 response => response,
             }
-        }))
+        })
         .await
     }
+}
+
+/// Works like [`Json`], whose buffer starts small and would grow several times.
+fn json(value: &impl Serialize) -> Result<Response> {
+    let mut bytes = Vec::with_capacity(1_024);
+    serde_json::to_writer(&mut bytes, value).map_err(problem::ledger_unavailable)?;
+    let mut response = Response::new(bytes.into());
+    let media_type = header::HeaderValue::from_static("application/json");
+    response.headers_mut().insert(header::CONTENT_TYPE, media_type);
+    Ok(response)
 }
 
 type Planner<T> = dyn Fn(&Manager, Rights, T) -> Result<Plan> + Send + Sync;

@@ -36,7 +36,7 @@ use utoipa::{IntoParams, ToSchema};
 /// The number of a node's events that are examined for a page, unless the request says otherwise.
 const PAGE_DEFAULT: usize = 50;
 /// The type of the notice that every webhook gets after a restore.
-const RESTORED: &str = "ledger.restored";
+pub(crate) const RESTORED: &str = "ledger.restored";
 
 /// The objects of events, each with what can happen to it.
 const TYPES: &[(&str, &str)] = &[
@@ -346,6 +346,8 @@ fn translate(
 pub(crate) struct EventTranslator {
     pub service: Arc<Service>,
     pub types: Vec<TypePattern>,
+    /// Returns whether the webhook is still this process's to deliver. It may block.
+    pub is_permitted: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Translator for EventTranslator {
@@ -354,6 +356,9 @@ impl Translator for EventTranslator {
     }
 
     fn translate(&self, events: Vec<NodeEvent>) -> std::result::Result<Vec<Message>, Failure> {
+        if !events.is_empty() && !(self.is_permitted)() {
+            return Err(Failure::new("the nodes have not confirmed the webhook's settings"));
+        }
         let events = translate(&self.service, events, &self.types);
         let message = |(event, parties): (Event, Vec<Party>)| {
             // The treasury takes part in every top-up, so it would put them all in one sequence.

@@ -24,6 +24,7 @@ mod schedules;
 mod settings;
 mod splits;
 mod statements;
+mod uncancellable;
 mod webhooks;
 
 use crate::idempotency::Receipt;

@@ -126,7 +126,7 @@ fn webhook_problems(name: &str, it: Progress) -> impl Iterator<Item = Problem> {
     let delivery = match it.problem {
         Some(failure) => Some(Problem::new(
             "webhook_failing",
-            format!("The webhook {name} fails, and is {behind} blocks behind: {failure}"),
+            format!("The webhook {name} fails (blocks behind: {behind}): {failure}"),
         )),
         None => (behind > WEBHOOK_LAG_BLOCKS).then(|| {
             let message = format!("The webhook {name} is {behind} blocks behind the ledger.");

@@ -142,8 +142,11 @@ fn refusal(error: WebhookError) -> ApiError {
 /// Returns the endpoint at `url`, if `client` may choose it.
 fn endpoint(client: &Principal, url: String) -> Result<Endpoint> {
     let has_tls = url.get(..8).is_some_and(|it| it.eq_ignore_ascii_case("https://"));
-    if url.len() > URL_BYTES_MAX || !(has_tls || client.address().is_loopback()) {
-        return Err(ApiError::bad_request("Use an https URL of at most 2,048 bytes.", "url"));
+    if url.len() > URL_BYTES_MAX {
+        return Err(ApiError::bad_request("A URL has at most 2,048 bytes.", "url"));
+    }
+    if !has_tls && !client.address().is_loopback() {
+        return Err(ApiError::bad_request("Use an https URL.", "url"));
     }
     Ok(Endpoint { url, ..Endpoint::default() })
 }
@@ -255,7 +258,7 @@ pub(super) async fn create(
 ) -> Result<impl IntoResponse> {
     check_reader(&client, &request.types)?;
     let (name, endpoint) = (request.name.clone(), endpoint(&client, request.url.clone())?);
-    let (secrets, _) = api.change(move |api| api.add_webhook(request, endpoint)).await?;
+    let (secrets, _) = api.change_in_turn(move |api| api.add_webhook(request, endpoint)).await?;
     Ok(with_secret(&name, &secrets))
 }
 
@@ -271,7 +274,7 @@ pub(super) async fn update(
 ) -> Result<Json<Webhook>> {
     check_reader(&client, types.as_deref().unwrap_or_default())?;
     let endpoint = url.map(|url| endpoint(&client, url)).transpose()?;
-    let change = api.change_everywhere(move |api| {
+    let change = api.change_in_turn(move |api| {
         let files = api.changeable(&path)?;
         let mut settings = files.settings().map_err(unusable)?;
         settings.types = types.unwrap_or(settings.types);
@@ -286,7 +289,7 @@ pub(super) async fn update(
         files.save(&api.service.keyring.directory, &settings).map_err(refusal)?;
         api.webhook(&path)
     });
-    Ok(Json(describe(&change.await?)))
+    Ok(Json(describe(&api.require_shared(change.await?)?)))
 }
 
 /// Removes a webhook with its parked events, and lists the others.
@@ -298,7 +301,8 @@ pub(super) async fn remove(
     Path(path): Path<WebhookPath>,
     Body(Empty {}): Body<Empty>,
 ) -> Result<Json<WebhookList>> {
-    api.change_everywhere(move |api| api.changeable(&path)?.remove().map_err(unusable)).await?;
+    let remove = move |api: &Api| api.changeable(&path)?.remove().map_err(unusable);
+    api.require_shared(api.change_in_turn(remove).await?)?;
     Ok(list(State(api)).await)
 }
 
@@ -320,7 +324,7 @@ pub(super) async fn rotate_secret(
         rotated => rotated.map_err(unusable),
     };
     let name = path.name.clone();
-    let (secrets, _) = api.change(move |api| api.change_secrets(&path, rotate)).await?;
+    let (secrets, _) = api.change_in_turn(move |api| api.change_secrets(&path, rotate)).await?;
     Ok(with_secret(&name, &secrets))
 }
 
@@ -338,5 +342,5 @@ pub(super) async fn retire_secrets(
         Ok(())
     };
     let change = move |api: &Api| api.change_secrets(&path, retire).and(api.webhook(&path));
-    Ok(Json(describe(&api.change_everywhere(change).await?)))
+    Ok(Json(describe(&api.require_shared(api.change_in_turn(change).await?)?)))
 }

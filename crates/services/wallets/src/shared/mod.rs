@@ -22,6 +22,7 @@ mod link;
 mod reconcile;
 mod replica;
 mod totals;
+mod turns;
 mod webhooks;
 
 pub(crate) use keys::hand_over;
@@ -60,7 +61,8 @@ pub enum SharingError {
     /// The manager's user has been given another key.
     #[error(
         "this process lacks the key that the manager has on the ledger; if that was rotated, run \
-         the same 'kanjo wallets-manager rotate-key' in this copy of the directory"
+         the same 'kanjo wallets-manager rotate-key' in this copy of the directory; if a restore \
+         has undone a rotation, run it with the old key as --new-key"
     )]
     WrongKey,
     /// The token that holds the key failed.
@@ -121,6 +123,8 @@ pub(crate) struct Sharing {
     gate: Arc<Gate>,
     roster: Arc<Roster>,
     state: Mutex<State>,
+    /// Held by the request that has the [turn](turns), or waits for it.
+    turn: Mutex<()>,
     health: watch::Sender<Health>,
 }
 
@@ -138,7 +142,8 @@ impl Sharing {
             webhooks: Default::default(),
             lease: lease::Lease::new(gate.run()),
         });
-        Ok(Arc::new(Self { service, gate, roster, state, health: watch::Sender::default() }))
+        let (turn, health) = Default::default();
+        Ok(Arc::new(Self { service, gate, roster, state, turn, health }))
     }
 
     pub(crate) fn health(&self) -> Health {
@@ -177,7 +182,9 @@ impl Sharing {
         let received_at = pulled.as_ref().ok().map(|_| start);
         let lacks_key = !matches!(pulled, Ok(_) | Err(SharingError::Node(_)));
         let result = pulled.and_then(|snapshot| self.exchange(&mut state, &snapshot, is_last));
-        self.roster.update(&self.service.keyring.directory, state.lease.is_held());
+        let delivers = state.lease.is_held() && !lacks_key;
+        self.roster.update(&self.service.keyring.directory, delivers);
+        received_at.inspect(|at| self.roster.confirm(*at));
         let problem = result.err().map(|error| error.to_string());
         self.health.send_modify(|health| {
             if let Some(problem) = problem.as_ref().filter(|_| health.problem.is_none()) {

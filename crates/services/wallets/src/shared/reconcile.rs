@@ -51,23 +51,45 @@ pub(super) struct Incoming<'a> {
     pub is_conflict: bool,
 }
 
-/// Reconciles all settings whose names start with `prefix`. A deletion is kept for `tombstones`.
-/// `apply` returns `false` if the directory has no place for the value, or not yet.
-pub(super) fn reconcile(
-    replica: &mut Replica,
+/// What a merge has left to do to the base.
+#[derive(Default)]
+pub(super) struct Decisions {
+    applied: Vec<String>,
+    /// The directory's values that win, with the times of their changes if those are known.
+    won: Vec<(String, Vec<u8>, Option<u64>)>,
+}
+
+impl Decisions {
+    /// Updates the base. A deletion is kept for `tombstones`.
+    pub(super) fn record(self, replica: &mut Replica, tombstones: Lifetime) {
+        self.applied.iter().for_each(|name| replica.accept(name));
+        for (name, value, changed_at) in self.won {
+            let lifetime = if value.is_empty() { tombstones } else { Lifetime::Permanent };
+            replica.write_as_of(changed_at, &name, value, lifetime);
+        }
+    }
+}
+
+/// Merges all settings whose names start with `prefix`. `apply` returns `false` if the directory
+/// has no place for the value, or not yet.
+pub(super) fn decide(
+    replica: &Replica,
     prefix: &str,
     mut local: Local,
-    tombstones: Lifetime,
     mut apply: impl FnMut(Incoming<'_>) -> Result<bool>,
-) -> Result<()> {
-    let incoming = replica.incoming(prefix).map(|it| (it.name.clone(), it.clone()));
-    let incoming = BTreeMap::from_iter(incoming);
-    let mut names = BTreeSet::from_iter(local.keys().chain(incoming.keys()).cloned());
+) -> Result<Decisions> {
+    let incoming = BTreeMap::from_iter(replica.incoming(prefix).map(|it| (&it.name, it)));
+    let mut names = BTreeSet::from_iter(local.keys().chain(incoming.keys().copied()).cloned());
     names.extend(replica.list(prefix).iter().map(|it| it.name.clone()));
+    let mut decisions = Decisions::default();
     for name in names {
         let (own, precedence) = local.remove(&name).unwrap_or((vec![], Precedence::ChangedAt(0)));
         let base = replica.get(&name);
         let is_changed = base.as_ref().map_or(!own.is_empty(), |it| it.value != own);
+        let changed_at = match precedence {
+            Precedence::ChangedAt(time @ 1..) => Some(time),
+            _ => None,
+        };
         let mut wins = is_changed;
         if let Some(other) = incoming.get(&name) {
             let is_later = match precedence {
@@ -79,15 +101,21 @@ pub(super) fn reconcile(
             let short = name.strip_prefix(prefix).unwrap_or_default();
             let is_applied = other.value == own
                 || !is_later && apply(Incoming { name: short, value, is_conflict: is_changed })?;
-            if is_applied {
-                replica.accept(&name);
-            }
+            decisions.applied.extend(is_applied.then(|| name.clone()));
             wins = !is_applied && (is_later || is_changed);
         }
-        if wins {
-            let lifetime = if own.is_empty() { tombstones } else { Lifetime::Permanent };
-            replica.write(&name, own, lifetime);
-        }
+        decisions.won.extend(wins.then_some((name, own, changed_at)));
     }
-    Ok(())
+    Ok(decisions)
+}
+
+/// [Decides](decide) and [records](Decisions::record), for an `apply` that writes the directory.
+pub(super) fn reconcile(
+    replica: &mut Replica,
+    prefix: &str,
+    local: Local,
+    tombstones: Lifetime,
+    apply: impl FnMut(Incoming<'_>) -> Result<bool>,
+) -> Result<()> {
+    decide(replica, prefix, local, apply).map(|it| it.record(replica, tombstones))
 }

@@ -93,9 +93,21 @@ impl Replica {
 
     /// Writes a version that supersedes all that this process has seen.
     pub(super) fn write(&mut self, name: &str, value: Vec<u8>, lifetime: Lifetime) {
+        self.write_as_of(None, name, value, lifetime);
+    }
+
+    /// Does the same for a change that was made at an earlier `time`, which is a version.
+    pub(super) fn write_as_of(
+        &mut self,
+        time: Option<u64>,
+        name: &str,
+        value: Vec<u8>,
+        lifetime: Lifetime,
+    ) {
+        let time = version_at(SystemTime::now()).min(time.unwrap_or(u64::MAX));
         let incoming = self.inbox.remove(name).map(|it| it.version);
         let seen = incoming.max(self.get(name).map(|it| it.version));
-        let version = version_at(SystemTime::now()).max(seen.map_or(0, |it| it.saturating_add(1)));
+        let version = time.max(seen.map_or(0, |it| it.saturating_add(1)));
         let expires_ms = match lifetime {
             Lifetime::Permanent => None,
             Lifetime::Limited(time) | Lifetime::Volatile(time) => {

@@ -12,7 +12,7 @@ mod supervisor;
 pub(crate) use supervisor::{Monitors, Roster, Supervisor};
 
 use crate::directory::{self, Directory};
-use crate::http::events::type_names;
+use crate::http::events::{RESTORED, type_names};
 use kanjo_api::events::EventId;
 use kanjo_auth::AuthError;
 use kanjo_auth::files::{private_dir, write_private};
@@ -257,7 +257,8 @@ impl Webhook {
 
 fn patterns(settings: &WebhookSettings) -> Result<Vec<TypePattern>, WebhookError> {
     let parse = |text: &String| {
-        TypePattern::parse(text, type_names()).map_err(|it| WebhookError::Type(text.clone(), it))
+        let names = type_names().into_iter().chain([RESTORED.to_owned()]).collect();
+        TypePattern::parse(text, names).map_err(|it| WebhookError::Type(text.clone(), it))
     };
     settings.types.iter().map(parse).collect()
 }

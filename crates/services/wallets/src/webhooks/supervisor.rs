@@ -12,11 +12,15 @@ use std::collections::btree_map::{BTreeMap, Entry};
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Interval at which a relay that has ended is started again.
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+/// The age from which the settings are not good enough to pass on new events, and the longest that
+/// a relay waits for newer ones before it reports a failure.
+const CONFIRMED_FOR: Duration = Duration::from_secs(1);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The webhooks of a manager, by name, each with the monitor of its relay.
 pub(crate) type Monitors = BTreeMap<String, (Webhook, Monitor)>;
@@ -26,6 +30,8 @@ struct Assignment {
     monitors: Monitors,
     /// The webhooks that this process is to deliver, with the versions of their settings.
     due: BTreeMap<String, FileVersion>,
+    /// The time at which these were last known to be the shared ones.
+    confirmed_at: Option<Instant>,
     has_changed: bool,
     is_stopping: bool,
 }
@@ -36,6 +42,7 @@ struct Assignment {
 pub(crate) struct Roster {
     assignment: Mutex<Assignment>,
     wake: Condvar,
+    confirmed: Condvar,
 }
 
 impl Roster {
@@ -45,6 +52,22 @@ impl Roster {
 
     pub(crate) fn is_delivering(&self) -> bool {
         !self.assignment.lock().due.is_empty()
+    }
+
+    /// Notes that the last [update](Roster::update) had all changes that were made before `time`.
+    pub(crate) fn confirm(&self, time: Instant) {
+        self.assignment.lock().confirmed_at = Some(time);
+        self.confirmed.notify_all();
+    }
+
+    /// Returns whether a relay with these settings may pass on new events. After a pause of this
+    /// process, the webhook may have been removed or moved elsewhere.
+    fn permits(&self, name: &str, version: FileVersion) -> bool {
+        let mut assignment = self.assignment.lock();
+        let is_stale =
+            |it: &mut Assignment| it.confirmed_at.is_none_or(|at| at.elapsed() > CONFIRMED_FOR);
+        !self.confirmed.wait_while_for(&mut assignment, is_stale, CONFIRMATION_TIMEOUT).timed_out()
+            && assignment.due.get(name) == Some(&version)
     }
 
     /// Reads which webhooks the directory has, and returns them. They stay as they are if it is
@@ -83,12 +106,15 @@ impl Webhook {
         &self,
         service: Arc<Service>,
         monitor: Monitor,
+        is_permitted: Box<dyn Fn() -> bool + Send + Sync>,
         stop: oneshot::Receiver<()>,
     ) -> Result<(), WebhookError> {
         let settings = self.settings()?;
+        let types = patterns(&settings)?;
+        let client = service.client.clone();
         let relay = Relay::open(Config {
-            client: service.client.clone(),
-            translator: Arc::new(EventTranslator { service, types: patterns(&settings)? }),
+            client,
+            translator: Arc::new(EventTranslator { service, types, is_permitted }),
             destination: Arc::new(self.destination(&settings)?),
             cursor_file: self.cursor_file(),
             after: Some(settings.after),
@@ -146,7 +172,8 @@ impl Supervisor {
                         if let Some(version) = due.get(&name)
                             && let Entry::Vacant(vacancy) = running.entry(name)
                         {
-                            match start(webhook, *version, service.clone(), monitor) {
+                            match start(webhook, *version, service.clone(), monitor, shared.clone())
+                            {
                                 Ok(relay) => drop(vacancy.insert(relay)),
                                 Err(error) => tracing::error!("cannot start a webhook: {error}"),
                             }
@@ -182,11 +209,14 @@ fn start(
     version: FileVersion,
     service: Arc<Service>,
     monitor: Monitor,
+    roster: Arc<Roster>,
 ) -> io::Result<Running> {
+    let name = webhook.name.clone();
+    let is_permitted = Box::new(move || roster.permits(&name, version));
     let (stop, stopped) = oneshot::channel();
     let thread = std::thread::Builder::new().name("kanjo-webhook".into()).spawn(move || {
         let _span = tracing::error_span!("webhook", name = webhook.name).entered();
-        if let Err(error) = webhook.run(service, monitor.clone(), stopped)
+        if let Err(error) = webhook.run(service, monitor.clone(), is_permitted, stopped)
             && FileVersion::of(&webhook.settings_file()) == version
         {
             tracing::error!("cannot deliver events: {error}");

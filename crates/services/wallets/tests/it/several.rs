@@ -139,6 +139,77 @@ fn a_key_is_created_and_revoked_everywhere_and_an_old_copy_undoes_nothing() {
 }
 
 #[test]
+fn changes_that_are_made_at_two_processes_at_once_are_not_lost() {
+    let (ledger, first, a) = start();
+    let second = first.copy(&ledger.client).unwrap();
+    let b = second.admin();
+    let at_once = |[one, other]: [(&str, Value); 2]| {
+        std::thread::scope(|scope| {
+            let other = scope.spawn(|| b.post(other.0, "", other.1));
+            [a.post(one.0, "", one.1), other.join().unwrap()]
+        })
+    };
+    let secrets = || {
+        let file = Webhook::named(&first.directory, "shop").unwrap().secret_file();
+        std::fs::read_to_string(file).unwrap()
+    };
+    let new = ("webhooks", json!({ "name": "shop", "url": shop().0 }));
+    let mut created = at_once([new.clone(), new]);
+    created.sort_by_key(|it| it.status);
+    created[1].is(409, "webhook_exists");
+    let rotate = ("webhooks/shop/rotate-secret", json!({}));
+    let [one, other] = at_once([rotate.clone(), rotate.clone()]);
+    let change = ("webhooks/shop", json!({ "types": ["hold.*"] }));
+    let [changed, last] = at_once([change, rotate]);
+    assert_eq!(changed.ok()["types"], json!(["hold.*"]));
+    for given in [&created[0], &one, &other, &last] {
+        wait("the secret is kept", || secrets().contains(given.ok()["secret"].as_str().unwrap()));
+    }
+    let changes = ["webhooks/shop/remove", "webhooks/shop/retire-secrets"];
+    at_once(changes.map(|path| (path, json!({}))))[0].ok();
+    wait("it is removed", || b.get("webhooks").ok()["webhooks"] == json!([]));
+    assert_eq!(a.get("webhooks").ok()["webhooks"], json!([]));
+
+    first.limit("till", "", "JPY=5");
+    second.limit("till", "JPY=2", "");
+    for manager in [&first, &second] {
+        wait("it has both limits", || {
+            let limits = json!(manager.directory.settings().unwrap().limits["till"]);
+            limits == json!({ "payment_max": { "JPY": "2" }, "daily_max": { "JPY": "5" } })
+        });
+    }
+    second.remove_limits("till");
+    wait("both are removed", || first.directory.settings().unwrap().limits.is_empty());
+}
+
+#[test]
+fn a_process_that_misses_the_removal_of_a_webhook_sends_it_no_later_event() {
+    let (ledger, other, _) = start();
+    let is_cut = Arc::new(AtomicBool::new(false));
+    let switch = is_cut.clone();
+    let node = proxy(&ledger, move |piece| {
+        let is_poll = String::from_utf8_lossy(piece).contains("/v1/shared-settings");
+        if is_poll && switch.load(Ordering::Relaxed) { Fate::Lost } else { Fate::Answered }
+    });
+    let (holder, idle) = (other.copy(&node).unwrap(), other.back_up());
+    drop(other);
+    let (url, orders, _) = shop();
+    add_webhook(&ledger, &holder, &url);
+    order(&holder.admin(), "alice", "before");
+    wait("it delivers", || !orders.lock().unwrap().is_empty());
+    let other = holder.serve_from(idle.0, idle.1, &ledger.client).unwrap();
+    is_cut.store(true, Ordering::Relaxed);
+    other.admin().post("webhooks/shop/remove", "", json!({})).ok();
+    wait("its settings are stale", || holder.admin().get("customers/alice").status == 503);
+    order(&other.admin(), "alice", "after");
+    let state = || holder.admin().get("webhooks").ok()["webhooks"][0].clone();
+    wait("it holds the event back", || state()["problem"].is_string());
+    is_cut.store(false, Ordering::Relaxed);
+    wait("it learns of the removal", || state().is_null());
+    assert_eq!(*orders.lock().unwrap(), ["before"]);
+}
+
+#[test]
 fn a_process_that_cannot_learn_of_revocations_serves_nothing() {
     let (ledger, first, app) = start();
     let (node, is_cut) = severable(&ledger);
@@ -269,7 +340,7 @@ fn a_setting_that_a_node_has_altered_or_moved_is_ignored() {
         let page = ledger.client.shared_settings(manager.user, name, &[], None);
         page.unwrap().entries.pop()
     };
-    let [own, rich] = ["till", "rich"].map(|it| format!("settings/limit/{it}"));
+    let [own, rich] = ["till", "rich"].map(|it| format!("settings/limit/{it}/daily_max"));
     wait("both are shared", || stored(&own).and(stored(&rich)).is_some());
     let mut forged = stored(&rich).unwrap();
     (forged.name, forged.version) = (own.clone(), stored(&own).unwrap().version + 1_000);

@@ -29,6 +29,24 @@ fn the_status_reports_a_parked_event() {
 }
 
 #[test]
+fn a_restart_keeps_what_was_done_to_the_webhook_of_the_nodes_settings() {
+    let dir = tempfile::tempdir().unwrap();
+    let settings = "data = 'bank'\nlisten = '127.0.0.1:0'\nwallets = '127.0.0.1:0'\n";
+    std::fs::write(dir.path().join("kanjo.toml"), settings).unwrap();
+    let [first, second] = [(); 2].map(|()| receiver(|_| 204));
+    let restart = |Machine { dir, node, .. }, url: &str| {
+        node.terminate();
+        let it = Machine::serve(dir, &format!("--webhook {url}"));
+        (each(&it.app.get("webhooks").ok()["webhooks"], "receiver"), it)
+    };
+    let it = Machine::serve(dir, &format!("--init Bank --webhook {first}"));
+    it.app.post("webhooks/default/remove", "", json!({})).ok();
+    let (receivers, it) = restart(it, &first);
+    assert_eq!(receivers, json!([]));
+    assert_eq!(restart(it, &second).0, json!([second.strip_suffix("/hook")]));
+}
+
+#[test]
 fn the_managers_certificate_is_renewed_with_the_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let settings = "data = 'bank'\nlisten = '127.0.0.1:0'\nwallets = '127.0.0.1:0'\n";
@@ -185,6 +203,8 @@ fn the_key_from_a_rotation_and_the_ledger_rebuild_a_lost_directory() {
         bank.run(&format!("wallets-manager rotate-key --data a --new-key {key} {options}"));
     }
     process.terminate();
+    let first = "wallets-manager init --data again --ledger kanjo-dev --key a/signing-key.json";
+    assert_eq!(bank.fail(first)["error"]["code"], "retired_key");
     std::fs::remove_dir_all(bank.dev.dir.path().join("a")).unwrap();
     assert_eq!(
         each(&kanjo(&bank.dev, "status")["managers"][0]["problems"], "code"),
