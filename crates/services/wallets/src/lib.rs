@@ -24,6 +24,7 @@
 #![forbid(unsafe_code)]
 
 mod batcher;
+mod coalescer;
 mod customer_cache;
 mod daily_limits;
 pub mod directory;

@@ -1,6 +1,7 @@
 //! What the requests of a process share, and the part of it that a restore of the ledger replaces.
 
 use crate::batcher::Batcher;
+use crate::coalescer::Coalescer;
 use crate::customer_cache::CustomerCache;
 use crate::daily_limits::Signer;
 use crate::keyring::Keyring;
@@ -11,7 +12,7 @@ use kanjo_client::{Client, Prover, VALID_FOR_DEFAULT};
 use kanjo_custody::Custodian;
 use kanjo_limits::RecentMap;
 use kanjo_proof::TrustPolicy;
-use kanjo_types::{ChainId, Genesis, UserId, WalletId, protocol};
+use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId, protocol};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -19,6 +20,8 @@ use std::time::{Duration, Instant};
 
 /// Minimum number of wallets for which it is remembered that they are not the manager's.
 const EXTERNAL_CACHED: usize = 65_536;
+/// The number of tokens whose top-ups share their queries.
+const TOKENS_REMEMBERED: usize = 256;
 
 /// Interval and timeout of the requests for the active protocol version.
 const PROTOCOL_INTERVAL: Duration = Duration::from_secs(60);
@@ -39,6 +42,10 @@ pub(crate) struct Session {
     pub prover: Prover,
     /// Wallets that are not the manager's.
     pub external: Mutex<RecentMap<WalletId, ()>>,
+    /// Whether the manager issues a token on its own, which every top-up and withdrawal asks.
+    pub issues: Mutex<RecentMap<TokenId, Arc<Coalescer<bool>>>>,
+    /// The banks of the treasury, which every new customer needs.
+    pub banks: Coalescer<Vec<TokenId>>,
     /// The version of its transactions: 2, which permits batch signatures, once that is known to be
     /// active.
     pub version: AtomicU8,
@@ -51,7 +58,17 @@ impl Session {
         let prover = Prover::new(client.clone(), genesis, policy);
         let external = Mutex::new(RecentMap::new(EXTERNAL_CACHED));
         let (version, version_asked_at) = (protocol::FIRST.into(), Mutex::default());
-        Arc::new(Self { timeline, client, prover, external, version, version_asked_at })
+        let (issues, banks) = (Mutex::new(RecentMap::new(TOKENS_REMEMBERED)), Coalescer::default());
+        Arc::new(Self {
+            timeline,
+            client,
+            prover,
+            external,
+            issues,
+            banks,
+            version,
+            version_asked_at,
+        })
     }
 
     /// Asks from time to time whether protocol version 2 is active, until it is.

@@ -252,10 +252,13 @@ impl Manager {
     /// Returns the banks that the treasury has named. Those whose tokens it holds do not count,
     /// because anyone can issue a token to it.
     fn named_banks(&self) -> Result<Vec<TokenId>> {
-        let row = self.node()?.record(Table::WalletBanks, RowKey::wallet(self.treasury));
-        Ok(match problem::optional(row)?.map(|it| it.record) {
-            Some(Record::WalletBank(named)) => named.tokens,
-            Some(_) | None => Vec::new(),
+        let node = self.node()?;
+        self.session.banks.ask(|| {
+            let row = node.record(Table::WalletBanks, RowKey::wallet(self.treasury));
+            Ok(match problem::optional(row)?.map(|it| it.record) {
+                Some(Record::WalletBank(named)) => named.tokens,
+                Some(_) | None => Vec::new(),
+            })
         })
     }
 }

@@ -63,9 +63,14 @@ impl Manager {
 
     /// Returns whether the manager can issue and redeem a token on its own.
     fn issues(&self, token: TokenId) -> Result<bool> {
-        let roles = self.node()?.token(token).map_err(problem::of_query)?.authorities;
-        let mut issuers = roles.iter().filter(|it| it.role == Role::Issuer && it.threshold == 1);
-        Ok(issuers.any(|role| role.holders.contains(&self.user)))
+        let node = self.node()?;
+        let coalescer = self.session.issues.lock().entry(token, Default::default).clone();
+        coalescer.ask(|| {
+            let roles = node.token(token).map_err(problem::of_query)?.authorities;
+            let mut issuers =
+                roles.iter().filter(|it| it.role == Role::Issuer && it.threshold == 1);
+            Ok(issuers.any(|role| role.holders.contains(&self.user)))
+        })
     }
 
     /// Returns the kind that a posting has for the manager's customers.
