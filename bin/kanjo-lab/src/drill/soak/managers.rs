@@ -42,7 +42,7 @@ fn deliverers(world: &World) -> CliResult<Vec<&'static str>> {
         let request = world.issuer.agent.get(format!("{url}/metrics"));
         let response = request.header("Authorization", format!("Bearer {}", key.trim())).call();
         let text = response.and_then(|mut it| it.body_mut().read_to_string());
-        text.is_ok_and(|it| it.contains("kanjo_wallets_delivering 1"))
+        text.is_ok_and(|it| it.lines().any(|line| line == "kanjo_wallets_delivering 1"))
     };
     let all = MANAGERS.into_iter().zip(&world.issuer.urls);
     Ok(all.filter(|(_, url)| delivers(url)).map(|(name, _)| name).collect())
