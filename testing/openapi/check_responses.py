@@ -85,6 +85,7 @@ get_each("/feed/", terms="1,2", time_ms=1)
 get_each("/tokens/{id}", id="GBP")
 for user in get("/v1/users")["users"]:
     get_each("/users/{id}", id=user["id"])
+    get("/v1/shared-settings", user=user["id"])
     get("/v1/payments", external_id="order-1", namespace=user["id"])
 for movement in get("/v1/movements")["movements"]:
     get("/v1/movements/{id}", id=movement["id"])

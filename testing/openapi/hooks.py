@@ -66,7 +66,9 @@ RULES = [
     # A payee name has no invisible characters, and only one that is set can be erased.
     ("create_customer|set_payee_name|erase_payee_name", "name|payee_name|customer"),
     # A key's name is new, its scopes exist and are its creator's, and it has not expired.
-    ("create_api_key", "body|scopes|users|expires_ms"),
+    ("create_api_key", "body|name|scopes|users|expires_ms"),
+    # An update is a signed binary value.
+    ("update_shared_settings", "body"),
     # A key belongs to the request that used it first.
     (".*", "Idempotency-Key"),
 ]

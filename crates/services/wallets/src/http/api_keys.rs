@@ -36,7 +36,7 @@ pub(super) struct NewApiKey {
     #[schema(pattern = "^[0-9A-Za-z][0-9A-Za-z_.@-]{0,63}$", examples("till-7"))]
     name: String,
     /// Any of `submit`, `read-all`, `fund`, `monitor` and `administer` that the creator has.
-    #[schema(min_items = 1, examples(json!(["submit"])))]
+    #[schema(min_items = 1, examples("submit"))]
     scopes: Vec<String>,
     /// Time from which it is refused, in milliseconds since 1970-01-01 UTC. Without one, it never
     /// expires.

@@ -74,7 +74,7 @@ pub(super) struct NewWebhook {
     url: String,
     /// Only events of these types, such as `payment.succeeded`, `hold.*` or `*.declined`.
     #[serde(default)]
-    #[schema(max_items = 64, examples(json!(["payment.*"])))]
+    #[schema(max_items = 64, examples("payment.*"))]
     types: Vec<String>,
     /// Start after this event or block. The default is now.
     #[serde(default)]
@@ -91,7 +91,7 @@ pub(super) struct WebhookChange {
     url: Option<String>,
     /// The new patterns of types. An empty list stands for all types, and null changes nothing.
     #[serde(default)]
-    #[schema(max_items = 64, examples(json!(["payment.*"])))]
+    #[schema(max_items = 64, examples("payment.*"))]
     types: Option<Vec<String>>,
 }
 
