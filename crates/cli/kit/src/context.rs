@@ -290,10 +290,7 @@ impl Context {
             let text = Zeroizing::new(text);
             return Ok(Some(Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?));
         }
-        match std::env::var("KANJO_PASSPHRASE") {
-            Ok(text) if !text.is_empty() => Ok(Some(Passphrase::new(text)?)),
-            _ => Ok(None),
-        }
+        passphrase_in_environment()
     }
 
     /// Returns the secret key, obtaining the passphrase first if the key file is encrypted.
@@ -301,8 +298,15 @@ impl Context {
         if !key.is_encrypted() {
             return Ok(key.unlock(None)?);
         }
-        let passphrase = self.passphrase_for(key.name())?;
-        Ok(key.unlock(Some(&passphrase))?)
+        let unlocked = key.unlock(Some(&self.passphrase_for(key.name())?));
+        // The file may be that of another key of the command, such as a Wallets Manager's.
+        if unlocked.is_err()
+            && self.passphrase_file.is_some()
+            && let Some(other) = passphrase_in_environment()?
+        {
+            return Ok(key.unlock(Some(&other))?);
+        }
+        Ok(unlocked?)
     }
 
     /// Signs a transaction with a key, whose passphrase is asked for only the first time.
@@ -395,6 +399,11 @@ pub fn shell_quote(path: &str) -> String {
     } else {
         format!("'{}'", path.replace('\'', "'\\''"))
     }
+}
+
+fn passphrase_in_environment() -> CliResult<Option<Passphrase>> {
+    let text = std::env::var("KANJO_PASSPHRASE").ok().filter(|it| !it.is_empty());
+    Ok(text.map(Passphrase::new).transpose()?)
 }
 
 fn prompt(text: &str) -> CliResult<String> {

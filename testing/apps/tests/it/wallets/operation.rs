@@ -275,3 +275,23 @@ fn the_books_keep_card_holders_and_merchants_apart_and_the_node_shows_an_overdra
         "{csv}"
     );
 }
+
+#[test]
+fn an_import_signs_with_the_managers_passphrase_and_the_operators() {
+    let it = Machine::start("--fee-treasury manager");
+    it.operate("books open --token USD --time-zone UTC");
+    let files = [
+        ("customers.csv", "external_id\nC-1\n"),
+        ("balances.csv", "account,date,balance\nC-1,2024-01-01,12.00\n"),
+    ];
+    for (name, text) in files {
+        std::fs::write(it.dir.path().join(name), text).unwrap();
+    }
+    it.operate(
+        "import --token USD --customers customers.csv --balances balances.csv --as manager \
+         --as operator --key bank/wallets/signing-key.json --key operator --control-count 1 \
+         --control-sum 12.00 --passphrase-file bank/wallets/passphrase",
+    );
+    let balances = it.app.get("customers/C-1/balances").ok()["balances"].take();
+    assert_eq!(each(&balances, "balance"), json!(["12.00"]));
+}
