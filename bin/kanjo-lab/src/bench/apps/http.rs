@@ -56,7 +56,8 @@ pub fn json_post(body: &impl Serialize, idempotency_key: Option<&str>) -> CliRes
     request.body(serde_json::to_vec(body).map_err(failed)?.into()).map_err(failed)
 }
 
-fn failed(error: impl std::fmt::Display) -> CliError {
+/// Returns the error for a request that did not get the expected response.
+pub fn failed(error: impl std::fmt::Display) -> CliError {
     CliError::new("bench", format!("a request failed: {error}"))
 }
 

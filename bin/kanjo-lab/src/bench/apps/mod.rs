@@ -2,7 +2,7 @@
 //! compared with batches and with PostgreSQL in the same run.
 
 pub mod deployment;
-mod http;
+pub mod http;
 mod loads;
 pub mod manager;
 pub mod payments;

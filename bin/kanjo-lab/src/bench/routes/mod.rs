@@ -2,12 +2,13 @@
 //! the same one after it has grown.
 
 use super::apps::deployment::{Deployment, Topology};
+use super::apps::http::failed;
 use super::apps::manager::{TestManager, create_token};
 use super::{count, finish};
 use crate::report::{Section, Table};
 use clap::Args;
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::output::format::us_to_ms;
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_client::{ApiKey, ClientAuth};
@@ -60,10 +61,6 @@ struct Script {
     /// What `$NAME` stands for.
     values: BTreeMap<String, String>,
     round: usize,
-}
-
-fn failed(error: impl std::fmt::Display) -> CliError {
-    CliError::new("bench", format!("a request failed: {error}"))
 }
 
 impl Script {

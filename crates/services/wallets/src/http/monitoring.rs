@@ -204,7 +204,7 @@ pub(super) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     registry.register("settings_failing", "1 while the settings cannot be shared", unshared);
     let delivering = Gauge::<i64>::default();
     delivering.set(api.webhooks.is_delivering().into());
-    registry.register("delivering", "1 at the process that delivers the webhooks", delivering);
+    registry.register("delivering", "Whether this process delivers the webhooks", delivering);
     register_webhooks(&mut registry, &api.webhooks.monitors());
     kanjo_http::server::register_limit_metrics(&mut registry, &api.limiter);
     metrics_response(&registry)
