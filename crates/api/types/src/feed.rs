@@ -17,6 +17,7 @@
 //!   ledger. A row leaves only when a new one [takes its place](kanjo_types::stored::Row::retired);
 //!   a [`RetirementPage`] then says where its last version is.
 
+use crate::payments::MovementKind;
 use crate::schema;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::hash::{self, Tag};
@@ -153,6 +154,9 @@ pub enum Term<'a> {
     Item(Item),
     /// A payment of this transaction is refunded or reversed.
     Original(TransactionId),
+    /// A posting that was made [may have](MovementKind::candidates) this kind, and debits or
+    /// credits this wallet, or any. Only blocks of protocol version 2 or later are sure to have it.
+    Kind(MovementKind, Option<WalletId>),
 }
 
 impl Term<'_> {
@@ -168,7 +172,8 @@ impl Term<'_> {
             | Self::ExternalId(_)
             | Self::Order(_)
             | Self::Item(_)
-            | Self::Original(_) => {
+            | Self::Original(_)
+            | Self::Kind(..) => {
                 (0, hash::digest_of(TAG_TERM, &self).0.first_chunk().copied().unwrap_or_default())
             }
         };

@@ -2,7 +2,7 @@
 //! kind whether it is an issuance, a redemption or a payment of a Wallets Manager's treasury.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_types::journal::PostingKind;
+use kanjo_types::journal::{Posting, PostingKind};
 use kanjo_types::{WalletId, codec};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::{ObjectBuilder, RefOr, Schema, Type};
@@ -42,6 +42,33 @@ pub struct KindFacts<'a> {
     pub has_item: bool,
 }
 
+impl<'a> KindFacts<'a> {
+    /// Returns the facts of a posting.
+    #[must_use]
+    pub fn of(posting: &'a Posting) -> Self {
+        Self {
+            rule: posting.kind,
+            payer: posting.from.party(),
+            payee: posting.to.party(),
+            reference: &posting.reference,
+            has_item: posting.item.is_some(),
+        }
+    }
+
+    /// Returns the kind that the posting has if it is between a customer and its manager.
+    fn funding(self) -> Option<MovementKind> {
+        match (self.rule, self.reference, self.has_item) {
+            (PostingKind::Issue, ..) | (PostingKind::Payment, TOP_UP_REFERENCE, false) => {
+                Some(MovementKind::TopUp)
+            }
+            (PostingKind::Redeem, ..) | (PostingKind::Payment, WITHDRAWAL_REFERENCE, false) => {
+                Some(MovementKind::Withdrawal)
+            }
+            _ => None,
+        }
+    }
+}
+
 impl MovementKind {
     /// Returns the kind of a posting. For a customer's wallet, `treasury_of` returns the treasury
     /// of its Wallets Manager. It is not called for an ordinary payment.
@@ -49,22 +76,30 @@ impl MovementKind {
     /// # Errors
     /// Fails if `treasury_of` does.
     pub fn of<E>(
-        KindFacts { rule, payer, payee, reference, has_item }: KindFacts<'_>,
+        facts: KindFacts<'_>,
         treasury_of: impl FnOnce(WalletId) -> Result<Option<WalletId>, E>,
     ) -> Result<Self, E> {
-        let (kind, customer, other) = match (rule, reference, has_item) {
-            (PostingKind::Issue, ..) | (PostingKind::Payment, TOP_UP_REFERENCE, false) => {
-                (Self::TopUp, payee, payer)
-            }
-            (PostingKind::Redeem, ..) | (PostingKind::Payment, WITHDRAWAL_REFERENCE, false) => {
-                (Self::Withdrawal, payer, payee)
-            }
-            _ => return Ok(Self::Posting(rule)),
+        let (kind, customer, other) = match facts.funding() {
+            Some(Self::TopUp) => (Self::TopUp, facts.payee, facts.payer),
+            Some(kind) => (kind, facts.payer, facts.payee),
+            None => return Ok(Self::Posting(facts.rule)),
         };
         let treasury = customer.map_or(Ok(None), treasury_of)?;
         // Anyone can pay with any reference, but only the manager signs for these two wallets.
         let is_funding = treasury.is_some() && (other.is_none() || other == treasury);
-        Ok(if is_funding { kind } else { Self::Posting(rule) })
+        Ok(if is_funding { kind } else { Self::Posting(facts.rule) })
+    }
+
+    /// Returns the kinds of which a posting has one, whoever its wallets belong to.
+    pub fn candidates(facts: KindFacts<'_>) -> impl Iterator<Item = Self> + use<> {
+        facts.funding().into_iter().chain([Self::Posting(facts.rule)])
+    }
+
+    /// Returns whether nearly every transaction has this kind, so that an index of it would not
+    /// narrow a search.
+    #[must_use]
+    pub fn is_common(self) -> bool {
+        matches!(self, Self::Posting(PostingKind::Payment | PostingKind::Fee))
     }
 
     /// Returns the name that JSON uses.

@@ -159,13 +159,7 @@ impl<'a> Movement<'a> {
     /// # Errors
     /// Fails if `accounts` does.
     pub fn kind<A: Accounts>(self, accounts: &mut A) -> Result<MovementKind, A::Error> {
-        let facts = KindFacts {
-            rule: self.posting.kind,
-            payer: self.payer(),
-            payee: self.payee(),
-            reference: &self.posting.reference,
-            has_item: self.posting.item.is_some(),
-        };
+        let facts = KindFacts::of(self.posting);
         MovementKind::of(facts, |wallet| treasury_of(accounts, self.transaction.body.chain, wallet))
     }
 

@@ -9,10 +9,10 @@
 use crate::persist::index_keys::first_indexed;
 use crate::persist::store::BlockStore;
 use kanjo_api::feed::{SearchPage, Term};
-use kanjo_api::payments::{all_attempts, row_of_item};
+use kanjo_api::payments::{KindFacts, MovementKind, all_attempts, row_of_item};
 use kanjo_api::zones::Order;
 use kanjo_store::index::{IndexEntry, IndexError};
-use kanjo_types::journal::{Item, Posting};
+use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::label::{LabelSubject, LabelTarget};
 use kanjo_types::stored::{Entry, Row, author_of};
 use kanjo_types::{Operation, Record, WalletId};
@@ -46,6 +46,14 @@ impl TermList {
         }
     }
 
+    /// Adds the kinds of a posting that was made.
+    fn add_kinds(&mut self, facts: KindFacts<'_>) {
+        for kind in MovementKind::candidates(facts).filter(|it| !it.is_common()) {
+            let wallets = [facts.payer, facts.payee, None];
+            self.0.extend(wallets.map(|wallet| Term::Kind(kind, wallet).digest()));
+        }
+    }
+
     /// Adds the terms of the rows that a transaction, or the genesis, wrote.
     pub(super) fn add_row(&mut self, row: &Row, is_genesis: bool) {
         if let Some(state) = row.state() {
@@ -72,9 +80,16 @@ impl TermList {
     /// Adds the terms of an operation, of a transaction that has moved money or has failed.
     pub(super) fn add_operation(&mut self, operation: &Operation, has_failed: bool) {
         if let Operation::Transfer { from, to, reference, .. } = operation {
-            self.add_payment(Some(*from), Some(*to), reference);
+            let (rule, payer, payee) = (PostingKind::Payment, Some(*from), Some(*to));
+            self.add_payment(payer, payee, reference);
+            if !has_failed {
+                self.add_kinds(KindFacts { rule, payer, payee, reference, has_item: false });
+            }
         } else if let Some(posting) = Posting::implied_by(0, operation) {
             self.add_posting(&posting);
+            if !has_failed {
+                self.add_kinds(KindFacts::of(&posting));
+            }
         } else if has_failed {
             all_attempts(std::slice::from_ref(operation))
                 .iter()
@@ -94,7 +109,10 @@ impl TermList {
     /// Adds the terms that do not come from operations.
     pub(super) fn add_entry(&mut self, entry: &Entry) {
         self.0.extend(author_of(&entry.raw).map(|author| Term::Author(author).digest()));
-        entry.stored_postings.iter().for_each(|posting| self.add_posting(posting));
+        for posting in &entry.stored_postings {
+            self.add_posting(posting);
+            self.add_kinds(KindFacts::of(posting));
+        }
         entry.rows.iter().for_each(|row| self.add_row(row, false));
     }
 

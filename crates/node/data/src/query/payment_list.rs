@@ -8,7 +8,7 @@
 //! | failed, refunded or reversed payments; holds | the index, which has only these |
 //! | the payments of a wallet | the version chains of its states |
 //! | the payments of a schedule | its versions |
-//! | the failed payments with an external id; a customer's withdrawals | the inverted index |
+//! | the failed payments with an external id; movements of a rare kind | the inverted index |
 //! | all payments | the blocks |
 //!
 //! # Invariants
@@ -37,7 +37,7 @@ use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId, protocol};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -160,6 +160,13 @@ pub fn first_height_from(reader: &Reader, time_ms: u64) -> Result<(u64, bool), H
         }
     }
     Ok((low, is_exact))
+}
+
+/// Returns the first height under a protocol version, or `u64::MAX` if that is not active.
+fn first_height_of(reader: &Reader, version: u8) -> u64 {
+    let ledger = reader.ledger.read();
+    let epochs = (0..=ledger.membership().epoch).filter_map(|epoch| ledger.membership_of(epoch));
+    epochs.filter(|it| it.protocol >= version).map(|it| it.height + 1).next().unwrap_or(u64::MAX)
 }
 
 /// The part of a source that a page reads.
@@ -368,7 +375,8 @@ impl TermScan {
     /// Begins a scan of the blocks that the index has.
     pub fn new(reader: &Reader, terms: &[Term<'_>], Bounds { before, floor }: Bounds) -> Self {
         let indexed = reader.store.index.indexed_height().unwrap_or(0);
-        let heights = floor.max(1)..=before.height.min(indexed).min(reader.tip().height);
+        let last = before.height.saturating_sub((before.position == 0 && before.row == 0).into());
+        let heights = floor.max(1)..=last.min(indexed).min(reader.tip().height);
         let terms = terms.iter().map(|term| term.digest()).collect();
         Self { terms, before, heights, ahead: Vec::new() }
     }
@@ -409,6 +417,8 @@ pub enum Source {
     Versions(VersionScan),
     Terms(TermScan),
     Blocks(Bounds),
+    /// The newer part of a list, and the source of the older one.
+    TermsThen(TermScan, Box<Source>),
 }
 
 /// An item of a source, with its transaction unless there is none to examine.
@@ -442,9 +452,34 @@ impl Source {
             scan.subjects.extend(payee.map(index_keys::failed_top_ups));
             return Ok(Self::Failures(scan));
         }
+        let Some(kind) = filter.kind.filter(|it| reads_ledger && !it.is_common()) else {
+            return Self::of_all_kinds(history, filter, states, bounds, complete_from);
+        };
+        // A release that knows only the first protocol version may have indexed the older blocks.
+        let floor = first_height_of(reader, protocol::SECOND).max(complete_from);
+        let newer = Bounds { floor: floor.max(bounds.floor), ..bounds };
+        let newer = TermScan::new(reader, &[Term::Kind(kind, filter.wallet)], newer);
+        if floor <= bounds.floor.max(1) {
+            return Ok(Self::Terms(newer));
+        }
+        let before = bounds.before.min(item_at(Location { height: floor, position: 0 }));
+        let older = Bounds { before, ..bounds };
+        let older = Self::of_all_kinds(history, filter, states, older, complete_from)?;
+        Ok(Self::TermsThen(newer, Box::new(older)))
+    }
+
+    /// Chooses the source of successful movements in blocks that are not indexed by kind.
+    fn of_all_kinds(
+        history: &mut TransactionReader<'_>,
+        filter: &Filter,
+        states: &[(TokenId, u64, Location)],
+        bounds: Bounds,
+        complete_from: u64,
+    ) -> Result<Self, ScanError> {
+        let reader = history.reader;
         // A merchant is paid far more often than it pays.
         if let (Some(wallet), Some(MovementKind::Withdrawal)) = (filter.wallet, filter.kind)
-            && reads_ledger
+            && history.viewer.reads_ledger()
             && complete_from <= 1
             && treasury_of(history, reader.chain(), wallet)?.is_some()
         {
@@ -480,6 +515,10 @@ impl Source {
             Self::Wallet(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
             Self::Versions(scan) => Ok(scan.next(history)?.map(|it| (item_at(it.at()), Some(it)))),
             Self::Terms(scan) => scan.next(history),
+            Self::TermsThen(newer, older) => match newer.next(history)? {
+                None => older.next(history),
+                found => Ok(found),
+            },
             Self::Blocks(Bounds { before, floor }) => {
                 let (height, end) = match before.position.saturating_add(before.row.min(1)) {
                     0 => (before.height.saturating_sub(1), u32::MAX),

@@ -1,11 +1,14 @@
 //! The list of all movements, duplicates, batches, and the actions that need a second officer.
 
 use crate::rig::{
-    App, assert_includes, each, funding, invoice, reversible, split, start, with, yen,
+    App, Ledger, assert_includes, each, funding, invoice, reversible, split, start, start_on, with,
+    yen,
 };
 use kanjo_auth::Scope;
+use kanjo_types::genesis::GENESIS_VERSION_FIRST;
+use kanjo_types::membership::MembershipChange;
 use kanjo_types::money::Role;
-use kanjo_types::{Operation, PaymentId, Policy};
+use kanjo_types::{Operation, PaymentId, Policy, protocol};
 use serde_json::{Value, json};
 
 fn order(body: Value, number: &str) -> Value {
@@ -64,6 +67,64 @@ fn movements_are_listed_alike_whether_the_manager_issues_or_has_a_treasury() {
         }
         assert_every_filter_finds_what_matches(&app);
     }
+}
+
+/// Makes a movement of this amount to or from the shop, of each of the [`RARE_KINDS`].
+fn make_rare_movements(app: &App, amount: &str) {
+    let of_shop = with(funding(amount), "customer", "shop");
+    app.post("top-ups", "", of_shop.clone()).ok();
+    app.post("withdrawals", "", of_shop).ok();
+    let hold = app.post("holds", "", yen(amount)).id();
+    let capture = app.post(&format!("holds/{hold}/capture"), "", json!({})).id();
+    app.post("refunds", "", json!({ "payment": capture })).ok();
+}
+
+const RARE_KINDS: [&str; 4] = ["top_up", "withdrawal", "capture", "refund"];
+
+#[test]
+fn the_first_page_has_a_rare_movement_behind_more_payments_than_a_page_examines() {
+    let (ledger, _manager, app) = start();
+    make_rare_movements(&app, "7");
+    app.post("top-ups", "", funding("5000")).ok();
+    let items = vec![json!({ "payment": yen("1") }); 100];
+    for _ in 0..42 {
+        app.post("batches", "", json!({ "items": items })).ok();
+    }
+    let shop = app.get("customers/shop").ok()["wallet"].take();
+    for kind in RARE_KINDS {
+        let page = ledger.get(&format!("movements?kind={kind}&wallet={}", shop.as_str().unwrap()));
+        assert_eq!(each(&page["movements"], "kind"), json!([kind]));
+        assert_eq!(page["next_cursor"], Value::Null);
+    }
+    let of_all = ledger.get("movements?kind=withdrawal");
+    assert_eq!(each(&of_all["movements"], "kind"), json!(["withdrawal"]));
+}
+
+#[test]
+fn a_list_by_kind_continues_below_the_activation_of_the_second_protocol() {
+    let (ledger, _manager, app) = start_on(Ledger::with_genesis_version(GENESIS_VERSION_FIRST));
+    let assert_amounts = |expected: &[&str]| {
+        for kind in RARE_KINDS {
+            for limit in [1, 2, 10] {
+                let (mut amounts, mut cursor) = (Vec::new(), Some(String::new()));
+                while let Some(after) = cursor {
+                    let query = format!("payments?customer=shop&kind={kind}&limit={limit}{after}");
+                    let page = app.get(&query).ok();
+                    amounts.append(each(&page["payments"], "amount").as_array_mut().unwrap());
+                    cursor = page["next_cursor"].as_str().map(|it| format!("&cursor={it}"));
+                }
+                assert_eq!(amounts, expected, "{kind}, {limit} at a time");
+            }
+        }
+    };
+    make_rare_movements(&app, "1");
+    make_rare_movements(&app, "2");
+    assert_amounts(&["2", "1"]);
+    let change = MembershipChange::ActivateProtocol { version: protocol::SECOND };
+    ledger.operate(Operation::ChangeMembership { change });
+    make_rare_movements(&app, "3");
+    make_rare_movements(&app, "4");
+    assert_amounts(&["4", "3", "2", "1"]);
 }
 
 #[test]

@@ -100,8 +100,12 @@ pub fn action(action: AdminAction) -> Box<ActionRequest> {
 
 impl Ledger {
     pub fn start() -> Self {
+        Self::with_genesis_version(GENESIS_VERSION)
+    }
+
+    pub fn with_genesis_version(version: u8) -> Self {
         let (data, key) = (tempfile::tempdir().unwrap(), new_key());
-        let genesis = genesis(key.public());
+        let genesis = Genesis { version, ..genesis(key.public()) };
         kanjo_node::persist::data::create(data.path(), &genesis, VOTE_SECRET).unwrap();
         let mut config = Config::new(data.path());
         config.listen.set_port(0);

@@ -24,7 +24,11 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// Starts a ledger and a manager with 1,000,000 JPY and VSM in its treasury. Its customers are
 /// alice, with 1,000 JPY, and a shop. The client has all scopes.
 pub fn start() -> (Ledger, Manager, App) {
-    let ledger = Ledger::start();
+    start_on(Ledger::start())
+}
+
+/// Works like [`start`], on a given ledger.
+pub fn start_on(ledger: Ledger) -> (Ledger, Manager, App) {
     let manager = Manager::set_up(&ledger);
     for token in ["JPY", "VSM"] {
         ledger.issue(token, manager.treasury, "1000000");
