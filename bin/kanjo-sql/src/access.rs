@@ -9,11 +9,13 @@ use kanjo_auth::{AuthDir, Credentials, now_ms};
 use kanjo_cli_kit::context::{Context, prompt_secret};
 use kanjo_cli_kit::credentials::Files;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{SETTINGS_BYTES_MAX, read_text};
 use kanjo_cli_kit::output::text::{Align, Table, bold, dim, green, grouped, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::sql::{KeyArg, access_path};
 use kanjo_custody::pkcs11::{self, Pkcs11Uri};
 use kanjo_custody::{Kind, Limits, parse_limit};
+use kanjo_runtime::files::{Readers, create_dirs};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -109,8 +111,7 @@ pub struct AddArgs {
 fn new_password(role: &str, file: Option<&Path>) -> CliResult<Zeroizing<String>> {
     let password = match file {
         Some(path) => {
-            let text = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
-            let text = Zeroizing::new(text);
+            let text = Zeroizing::new(read_text(path, SETTINGS_BYTES_MAX)?);
             Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned())
         }
         None => {
@@ -296,7 +297,7 @@ fn remove(ctx: &Context, name: &str, data: &Path) -> CliResult {
 fn certificate(ctx: &Context, hosts: &[String], out: &Path) -> CliResult {
     let (certificate, key) =
         tls::self_signed(hosts).map_err(|error| CliError::new("certificate", error))?;
-    std::fs::create_dir_all(out).map_err(|error| CliError::file(out, error))?;
+    create_dirs(out, Readers::Anyone).map_err(|error| CliError::file(out, error))?;
     let write = |name: &str, text: &str, mode| {
         let path = out.join(name);
         let mut options = std::fs::OpenOptions::new();

@@ -125,10 +125,10 @@ impl DatabaseArgs {
         let file = self.password_file.clone();
         let password =
             match file.or_else(|| variable("KANJO_MIRROR_PASSWORD_FILE").map(PathBuf::from)) {
-                Some(file) => Some(kanjo_auth::files::read_private(&file)?),
-                None => variable("PGPASSWORD").map(|text| Zeroizing::new(text.into_bytes())),
+                Some(file) => Some(kanjo_auth::files::read_private_text(&file)?),
+                None => variable("PGPASSWORD").map(Zeroizing::new),
             };
-        let password = password.as_ref().map(|it| it.strip_suffix(b"\n").unwrap_or(it));
+        let password = password.as_ref().map(|it| it.as_bytes());
         DatabaseAddress::parse(&url, password).map_err(cli_error)
     }
 

@@ -1,4 +1,4 @@
-//! Durable changes to files, and the check that a file is private.
+//! Durable changes to files, bounded reads, and the check that a file is private.
 //!
 //! Syncing a file does not make its name durable, because the name belongs to the directory. After
 //! a power loss, a new key could be missing, or a revoked password could be valid again. So these
@@ -9,14 +9,15 @@
 //! - On Unix, a change survives a power loss once its function has returned `Ok`.
 //! - A reader of a replaced file sees all of the old content or all of the new.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use crate::text::{self, UTF_8};
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
-/// Who may read a new file.
+/// Who may read a new file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readers {
-    /// Only its owner: mode 0600.
+    /// Only its owner: mode 0600, or 0700 for a directory.
     Owner,
     /// Anyone whom the umask and the directory admit: mode 0644.
     Anyone,
@@ -71,6 +72,56 @@ pub fn is_relabelled(path: &Path, about: &fs::Metadata) -> bool {
 /// Fails if its directory cannot be opened or synced.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     if cfg!(unix) { File::open(parent(path))?.sync_all() } else { Ok(()) }
+}
+
+/// Creates a directory and any that are missing above it. An existing one keeps its mode.
+///
+/// # Errors
+/// Fails as [`fs::create_dir_all`] does, or if a directory cannot be synced.
+pub fn create_dirs(dir: &Path, readers: Readers) -> io::Result<()> {
+    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && !it.exists();
+    let missing: Vec<&Path> = dir.ancestors().take_while(is_missing).collect();
+    let mut builder = DirBuilder::new();
+    #[cfg(unix)]
+    if readers == Readers::Owner {
+        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    }
+    builder.recursive(true).create(dir)?;
+    missing.into_iter().try_for_each(sync_parent)
+}
+
+/// Reads a file of at most `bytes_max` bytes. A larger one is refused unread, and a device or a
+/// pipe as soon as it passes the limit.
+///
+/// # Errors
+/// Fails on an I/O error, or with [`io::ErrorKind::FileTooLarge`].
+pub fn read_within(file: File, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let stated = file.metadata()?.len();
+    let mut bytes = Vec::new();
+    if stated <= bytes_max {
+        // A buffer that grew would leave copies of a secret behind.
+        bytes.reserve_exact(usize::try_from(stated).unwrap_or(0));
+        file.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    }
+    if stated.max(bytes.len() as u64) > bytes_max {
+        let limit = match bytes_max {
+            ..0x10_0000 => format!("{} KiB", bytes_max >> 10),
+            _ => format!("{} MiB", bytes_max >> 20),
+        };
+        let why = format!("the file exceeds the limit of {limit}");
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
+    }
+    Ok(bytes)
+}
+
+/// Reads a file in UTF-8, or in the encoding of its byte order mark.
+///
+/// # Errors
+/// As [`read_within`]. Bytes that are no text give [`io::ErrorKind::InvalidData`].
+pub fn read_text(path: &Path, bytes_max: u64) -> io::Result<String> {
+    let bytes = read_within(File::open(path)?, bytes_max)?;
+    let text = text::decode(&bytes, UTF_8).map(String::from);
+    text.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Creates a file that must not exist, such as a key.
@@ -137,6 +188,26 @@ mod tests {
         ] {
             let found = (is_private_with(dir.path(), dir_mode), is_private_with(&file, file_mode));
             assert_eq!(found, expected, "{dir_mode:o} {file_mode:o}");
+        }
+    }
+
+    #[test]
+    fn every_new_directory_gets_the_mode() {
+        let dir = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            create_dirs(&dir.path().join("a/b"), Readers::Owner).unwrap();
+        }
+        let mode = |name| dir.path().join(name).metadata().unwrap().mode() & 0o777;
+        assert_eq!([mode("a"), mode("a/b")], [0o700; 2]);
+    }
+
+    #[test]
+    fn a_file_or_device_beyond_the_limit_is_refused() {
+        let sparse = tempfile::NamedTempFile::new().unwrap();
+        sparse.as_file().set_len(1 << 40).unwrap();
+        for (path, bytes_max) in [(sparse.path(), 1 << 39), (Path::new("/dev/zero"), 1 << 20)] {
+            let error = read_text(path, bytes_max).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
         }
     }
 

@@ -9,3 +9,4 @@ pub mod logging;
 pub mod origin;
 pub mod seal;
 pub mod settings;
+pub mod text;

@@ -6,6 +6,7 @@ use super::output::{Column, OutputFormat, printer};
 use super::report::ErrorReport;
 use super::statements::split;
 use super::verify::Verifier;
+use kanjo_api::spreadsheet::BYTE_ORDER_MARK;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_FAILED};
 use kanjo_cli_kit::output::text::{line, note};
 use kanjo_cli_kit::say;
@@ -101,13 +102,16 @@ impl Console {
                 return self.text(&text).map(|_| ());
             }
             let at_statement_start = text.trim().is_empty();
+            // An editor may have put the mark before a script, or before each of several.
+            let line =
+                line.strip_prefix(BYTE_ORDER_MARK).filter(|_| at_statement_start).unwrap_or(&line);
             if at_statement_start && line.trim_start().starts_with('\\') {
                 if self.command(line.trim())? == Flow::Quit {
                     return Ok(());
                 }
                 continue;
             }
-            text.push_str(&line);
+            text.push_str(line);
             if text.len() > STATEMENT_BYTES_MAX {
                 let message = format!("a statement is longer than {STATEMENT_BYTES_MAX} bytes");
                 return Err(CliError::new("54000", message).hint(

@@ -4,11 +4,12 @@
 //! - When the directory is full, the client that holds most loses its oldest file. A flood
 //!   therefore displaces only its own lines, and those of clients that hold even more.
 
+use kanjo_runtime::files::{Readers, create_dirs};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 /// A file is full at this fraction of the directory's limit.
@@ -58,7 +59,7 @@ impl Overflow {
     }
 
     fn list(&mut self) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+        create_dirs(&self.directory, Readers::Owner)?;
         for entry in fs::read_dir(&self.directory)? {
             let entry = entry?;
             let name = entry.file_name();

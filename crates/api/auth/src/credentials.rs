@@ -10,7 +10,7 @@
 //! - A credential whose creator is revoked is revoked too, unless that revocation spared it.
 
 use crate::AuthError;
-use crate::files::{FILE_BYTES_MAX, read_private, write_private};
+use crate::files::{FILE_BYTES_MAX, read_private_text, write_private};
 use crate::principal::PHONE_NAME;
 use crate::{ApiKey, AuthDir};
 use kanjo_types::{Hash, UserId};
@@ -366,7 +366,8 @@ impl Credentials {
         if !path.try_exists().map_err(AuthError::io(path))? {
             return Ok(Self::default());
         }
-        Self::parse(&read_private(path)?).map_err(|error| AuthError::content(path, error))
+        Self::parse(read_private_text(path)?.as_bytes())
+            .map_err(|error| AuthError::content(path, error))
     }
 
     /// Reads all credentials of the server in `dir`: those of its file, and those that it has

@@ -20,13 +20,12 @@
 //! [relabelled](kanjo_runtime::files::is_relabelled).
 
 use crate::AuthError;
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, create_dirs, read_within};
+use kanjo_runtime::text::{self, UTF_8};
 use parking_lot::Mutex;
 use std::fmt::Display;
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::Read as _;
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -48,7 +47,7 @@ const STICKY: u32 = 0o1000;
 /// # Errors
 /// Returns [`AuthError`] if that fails, or if `dir` is shared by design, like `/tmp`.
 pub fn private_dir(dir: &Path) -> Result<(), AuthError> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(AuthError::io(dir))?;
+    create_dirs(dir, Readers::Owner).map_err(AuthError::io(dir))?;
     let metadata = fs::metadata(dir).map_err(AuthError::io(dir))?;
     if kanjo_runtime::files::is_private(dir, &metadata) {
         return Ok(());
@@ -84,7 +83,18 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
     if !kanjo_runtime::files::is_private(path, &metadata) && !is_granted {
         return Err(AuthError::Exposed(path.to_owned()));
     }
-    read_bounded(path, file, FILE_BYTES_MAX)
+    read_within(file, FILE_BYTES_MAX).map(Zeroizing::new).map_err(AuthError::io(path))
+}
+
+/// Reads a [private](read_private) file that a person may have saved, such as a key or a password.
+/// The text has no byte order mark, and no line breaks at its end.
+///
+/// # Errors
+/// As [`read_private`], or if the file is not text.
+pub fn read_private_text(path: &Path) -> Result<Zeroizing<String>, AuthError> {
+    let bytes = read_private(path)?;
+    let text = text::decode(&bytes, UTF_8).map_err(|error| AuthError::content(path, error))?;
+    Ok(Zeroizing::new(text.trim_end_matches(['\r', '\n']).to_owned()))
 }
 
 /// Reads a PEM file of at most 4 MiB, whatever its mode.
@@ -92,17 +102,10 @@ pub fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
 /// # Errors
 /// Returns [`AuthError`] if the file is unreadable or too large.
 pub fn read_pem(path: &Path) -> Result<Zeroizing<Vec<u8>>, AuthError> {
-    read_bounded(path, File::open(path).map_err(AuthError::io(path))?, PEM_BYTES_MAX)
-}
-
-/// Counts the bytes that it reads, because the metadata of a device or pipe has no length.
-fn read_bounded(path: &Path, file: File, bytes_max: u64) -> Result<Zeroizing<Vec<u8>>, AuthError> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    file.take(bytes_max + 1).read_to_end(&mut bytes).map_err(AuthError::io(path))?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(AuthError::content(path, format!("larger than {bytes_max} bytes")));
-    }
-    Ok(bytes)
+    let file = File::open(path).map_err(AuthError::io(path))?;
+    let bytes = Zeroizing::new(read_within(file, PEM_BYTES_MAX).map_err(AuthError::io(path))?);
+    // The comments between the sections may be in any encoding.
+    Ok(Zeroizing::new(UTF_8.decode(&bytes).0.into_owned().into_bytes()))
 }
 
 /// A value that changes whenever a file's content or mode does.
@@ -255,6 +258,6 @@ mod tests {
     #[test]
     fn an_endless_pem_file_is_refused() {
         let error = read_pem(Path::new("/dev/zero")).unwrap_err().to_string();
-        assert!(error.contains("larger than 4194304 bytes"), "{error}");
+        assert!(error.contains("limit of 4 MiB"), "{error}");
     }
 }

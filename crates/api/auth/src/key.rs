@@ -2,7 +2,7 @@
 
 use crate::AuthError;
 use crate::credentials::Fingerprint;
-use crate::files::{read_private, write_private};
+use crate::files::{read_private_text, write_private};
 use kanjo_types::Hash;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -54,9 +54,7 @@ impl ApiKey {
     /// # Errors
     /// Returns [`AuthError`] if the file is unreadable, accessible to others or holds no key.
     pub fn read(path: &Path) -> Result<Self, AuthError> {
-        let bytes = read_private(path)?;
-        let key = str::from_utf8(&bytes).unwrap_or_default().parse();
-        key.map_err(|error| AuthError::content(path, error))
+        read_private_text(path)?.parse().map_err(|error| AuthError::content(path, error))
     }
 
     /// Writes the key to a file of mode 0600.

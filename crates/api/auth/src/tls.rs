@@ -8,7 +8,7 @@
 //! no restart.
 
 use crate::credentials::Fingerprint;
-use crate::files::{Reloading, read_pem, read_private};
+use crate::files::{Reloading, read_pem, read_private_text};
 use crate::{AuthError, ClientAuth};
 use kanjo_types::Hash;
 use rustls::client::ResolvesClientCert;
@@ -57,7 +57,7 @@ pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'stati
 }
 
 fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, AuthError> {
-    let key = PrivateKeyDer::from_pem_slice(&read_private(path)?);
+    let key = PrivateKeyDer::from_pem_slice(read_private_text(path)?.as_bytes());
     key.map_err(|_| AuthError::content(path, "not a private key in PEM"))
 }
 

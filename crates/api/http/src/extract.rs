@@ -5,6 +5,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{FromRequest, FromRequestParts, MatchedPath, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
+use kanjo_api::spreadsheet::BYTE_ORDER_MARK;
 use kanjo_types::json;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::RefusalError;
@@ -126,6 +127,8 @@ pub fn measure_json(bytes: &[u8]) -> Result<usize, ApiError> {
 /// Returns a 400 whose field is the path of the invalid value, such as `items[2].amount`, or the
 /// error of [`measure_json`].
 pub fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, ApiError> {
+    // RFC 8259 lets a parser ignore the mark, which an editor may have put into a request's file.
+    let bytes = bytes.strip_prefix(BYTE_ORDER_MARK.as_bytes()).unwrap_or(bytes);
     // Serde would also read a struct from an array of its fields.
     if !bytes.trim_ascii_start().starts_with(b"{") {
         return Err(ApiError::bad_request("The body must be a JSON object.", "body"));
@@ -195,6 +198,7 @@ mod tests {
     fn a_json_error_names_the_field() {
         let parse = |text: &str| parse_json::<BTreeMap<String, Vec<u8>>>(text.as_bytes());
         assert_eq!(parse(r#" {"items": [1, 2]} "#).unwrap()["items"], [1, 2]);
+        assert_eq!(parse("\u{feff}{\"items\": [3]}").unwrap()["items"], [3]);
         for (text, field) in
             [(r#"{"items": [1, 256]}"#, "items[1]"), ("{} {}", "body"), ("", "body")]
         {

@@ -9,12 +9,11 @@
 
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_client::AttributeOpening;
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_types::{ChainId, UserId};
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -95,7 +94,7 @@ impl AttributeStore {
     fn prepare(&self, user: UserId, opening: &AttributeOpening) -> CliResult {
         let path = self.path(user, &opening.name)?;
         let failed = |error: std::io::Error| CliError::file(&path, error);
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory).map_err(failed)?;
+        create_dirs(&self.directory, Readers::Owner).map_err(failed)?;
         let stored =
             AttributeFile { version: VERSION, chain: self.chain, user, opening: opening.clone() };
         let json =

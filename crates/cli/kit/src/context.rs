@@ -363,7 +363,7 @@ impl Context {
         }
         let path = Path::new(text);
         if path.is_file() {
-            let content = std::fs::read_to_string(path).map_err(|e| CliError::file(path, e))?;
+            let content = read_text(path, SETTINGS_BYTES_MAX)?;
             if let Ok(public) = Zeroizing::new(content).trim().parse() {
                 return Ok(public);
             }

@@ -6,6 +6,7 @@ use crate::describe::{Labels, operation_text};
 use crate::error::{CliError, CliResult};
 use crate::files::{DOCUMENT_BYTES_MAX, check_genesis_version, read_text};
 use kanjo_client::Cosigning;
+use kanjo_runtime::files::sync_parent;
 use std::fs::OpenOptions;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -36,7 +37,9 @@ impl DraftSeries {
     /// Prepares `path` for at most `count` drafts: as a file for one, or else as a new directory.
     pub fn new(path: &Path, count: usize) -> CliResult<Self> {
         if count > 1 {
-            std::fs::create_dir(path).map_err(|error| CliError::file(path, error))?;
+            std::fs::create_dir(path)
+                .and_then(|()| sync_parent(path))
+                .map_err(|error| CliError::file(path, error))?;
         }
         Ok(Self { path: path.to_owned(), written: (count > 1).then_some(0) })
     }

@@ -2,10 +2,10 @@
 
 use crate::error::{CliError, CliResult};
 use kanjo_auth::AuthDir;
+use kanjo_runtime::files;
 use kanjo_types::{Genesis, genesis};
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// Maximum size of settings, a passphrase or a certificate.
@@ -15,23 +15,15 @@ pub const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
 /// Maximum size of a genesis file.
 const GENESIS_BYTES_MAX: u64 = 64 << 20;
 
-/// Reads a UTF-8 file. Fails if it has more than `bytes_max` bytes.
+/// Reads a text file. Fails if it has more than `bytes_max` bytes.
 pub fn read_text(path: &Path, bytes_max: u64) -> CliResult<String> {
-    let bytes = read_bytes(path, bytes_max)?;
-    String::from_utf8(bytes).map_err(|error| CliError::file(path, error.utf8_error()))
+    files::read_text(path, bytes_max).map_err(|error| CliError::file(path, error))
 }
 
 /// Reads a file. Fails if it has more than `bytes_max` bytes.
 pub fn read_bytes(path: &Path, bytes_max: u64) -> CliResult<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(bytes_max + 1).read_to_end(&mut bytes))
-        .map_err(|error| CliError::file(path, error))?;
-    if bytes.len() as u64 > bytes_max {
-        let why = format!("the file exceeds the limit of {} MiB", bytes_max >> 20);
-        return Err(CliError::file(path, why));
-    }
-    Ok(bytes)
+    let bytes = File::open(path).and_then(|file| files::read_within(file, bytes_max));
+    bytes.map_err(|error| CliError::file(path, error))
 }
 
 /// Reads and validates a genesis file.

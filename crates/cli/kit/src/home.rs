@@ -16,13 +16,12 @@ use crate::error::{CliError, CliResult};
 use crate::secrets::Secrets;
 use kanjo_client::keys::KeyStore;
 use kanjo_client::zones::ZonePair;
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_types::{BridgeId, ChainId, Genesis, PublicKey, TokenId, UserId, WalletId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Default name of the operator's key, user and wallet.
@@ -126,10 +125,7 @@ impl Home {
     /// until the result is dropped.
     fn lock(&self) -> CliResult<fs::File> {
         let ledgers = self.directory.join("ledgers");
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&ledgers)
+        create_dirs(&ledgers, Readers::Owner)
             .and_then(|()| fs::File::open(&ledgers))
             .and_then(|directory| directory.lock().map(|()| directory))
             .map_err(|error| CliError::file(&ledgers, error))
@@ -238,7 +234,7 @@ pub fn save_atomically(path: &Path, value: &impl Serialize) -> CliResult {
     let failed = |error: std::io::Error| CliError::file(path, error);
     let json = serde_json::to_vec_pretty(value).map_err(|error| CliError::file(path, error))?;
     if let Some(directory) = path.parent() {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
+        create_dirs(directory, Readers::Owner).map_err(failed)?;
     }
     kanjo_runtime::files::replace(path, &json, Readers::Anyone).map_err(failed)
 }

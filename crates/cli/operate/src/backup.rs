@@ -5,7 +5,7 @@ use crate::measurement::own_measurement;
 use crate::operator_home::{self, HomeFiles};
 use clap::{ArgGroup, Args, Subcommand};
 use indicatif::ProgressBar;
-use kanjo_auth::files::{private_dir, read_private, write_private};
+use kanjo_auth::files::{private_dir, read_private_text, write_private};
 use kanjo_backup::{Backup, BackupError, BackupKey, Damage, Key, RestoreKey, Target, Tip};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -293,9 +293,7 @@ pub(crate) fn required<'a, T>(value: Option<&'a T>, option: &str) -> CliResult<&
 
 /// Reads a backup key or a restore key.
 pub(crate) fn read_key(path: &Path) -> CliResult<Key> {
-    let bytes = read_private(path)?;
-    let key = std::str::from_utf8(&bytes).unwrap_or_default().parse::<Key>();
-    key.map_err(|error| CliError::file(path, error))
+    read_private_text(path)?.parse::<Key>().map_err(|error| CliError::file(path, error))
 }
 
 /// Reads a restore key.

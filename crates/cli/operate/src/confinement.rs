@@ -9,6 +9,7 @@ use clap::Args;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::text::note;
+use kanjo_runtime::files::{Readers, create_dirs};
 use landlock::{
     ABI, Access as _, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError,
     RulesetStatus, Scope, path_beneath_rules,
@@ -56,7 +57,7 @@ impl ConfinementArgs {
         // A directory is made durable by syncing its parent, which takes the right to list that.
         let mut parents = Vec::new();
         for dir in outputs {
-            std::fs::create_dir_all(dir).map_err(|error| CliError::file(dir, error))?;
+            create_dirs(dir, Readers::Anyone).map_err(|error| CliError::file(dir, error))?;
             parents.extend(dir.parent().map(|parent| Path::new(".").join(parent)));
         }
         let mut write = vec![data.to_owned(), "/dev/null".into()];

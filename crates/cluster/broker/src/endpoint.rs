@@ -2,7 +2,7 @@
 //! may hold a secret.
 
 use crate::SettingError;
-use kanjo_auth::files::read_private;
+use kanjo_auth::files::read_private_text;
 use kanjo_auth::rustls::ClientConfig;
 use kanjo_auth::{ClientAuth, is_safe_for_secrets};
 use std::path::{Path, PathBuf};
@@ -103,8 +103,7 @@ impl Login {
     /// # Errors
     /// Returns [`SettingError`] if the file is unreadable, exposed or has another form.
     pub fn read(path: &Path) -> Result<Self, SettingError> {
-        let bytes = read_private(path)?;
-        let line = str::from_utf8(&bytes).unwrap_or_default().trim_end_matches(['\r', '\n']);
+        let line = read_private_text(path)?;
         let is_valid = line.len() <= LOGIN_BYTES_MAX && !line.contains(char::is_control);
         let parts = line.split_once(':').filter(|(user, _)| is_valid && !user.is_empty());
         let (user, password) = parts.ok_or_else(|| SettingError::Login(path.to_owned()))?;

@@ -29,16 +29,16 @@ use crate::rules::GuardState;
 use crate::signing::GuardedKey;
 use crate::tpm::{Address, TpmError};
 use ed25519_zebra::{SigningKey, VerificationKeyBytes};
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_store::disk::{Disk, RealDisk};
 use kanjo_store::slots::{SlotError, SlotFile};
 use kanjo_transport::keys::TransportKey;
 use kanjo_transport::session::ConnectionError;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, Permissions};
+use std::fs::{self, Permissions};
 use std::io::{self, Read};
 use std::num::NonZeroU64;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -369,7 +369,7 @@ fn file_error(path: &Path) -> impl Fn(io::Error) -> DirectoryError {
 }
 
 fn make_private_dir(dir: &Path) -> Result<(), DirectoryError> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(file_error(dir))?;
+    create_dirs(dir, Readers::Owner).map_err(file_error(dir))?;
     if kanjo_runtime::files::is_private(dir, &fs::metadata(dir).map_err(file_error(dir))?) {
         return Ok(());
     }

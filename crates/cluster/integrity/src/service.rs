@@ -14,6 +14,7 @@ use crate::message::{MESSAGE_MAX, Reply, Request, VERSION};
 use crate::rules::Refusal;
 use crate::signing::{GuardedKey, NodeIdentity, Status};
 use bytes::Bytes;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_transport::channel::BlockingChannel;
 use kanjo_transport::keys::{TransportKey, TransportPublicKey};
 use kanjo_transport::session::{ConnectionError, Identity, PURPOSE_SENTINEL};
@@ -21,10 +22,10 @@ use kanjo_types::codec;
 use kanjo_types::id::ChainId;
 use kanjo_types::membership::NodeCertificate;
 use serde::Serialize;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
 use std::net::Shutdown;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -373,7 +374,7 @@ fn refusal(error: GuardError) -> Refusal {
 fn bind(path: &Path) -> Result<UnixListener, BindError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let dir = parent.unwrap_or(Path::new("."));
-    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    create_dirs(dir, Readers::Owner)?;
     let metadata = fs::metadata(dir)?;
     let mode = metadata.permissions().mode();
     // Allow group access, so that node and sentinel can run as different users.

@@ -1,12 +1,11 @@
 //! Reads and validates the settings in the environment and in a configuration file.
 
 use super::error::{Result, SettingsError};
+use crate::files::read_text;
 use clap::{Arg, ArgAction, Command};
 use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use toml_edit::{Document, Value};
 
@@ -40,15 +39,6 @@ impl Server<'_> {
     }
 }
 
-fn read(file: &Path) -> io::Result<String> {
-    let text = io::read_to_string(File::open(file)?.take(FILE_BYTES_MAX + 1))?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        let why = format!("the file exceeds the limit of {} MiB", FILE_BYTES_MAX >> 20);
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
-    }
-    Ok(text)
-}
-
 fn is_list(option: &Arg) -> bool {
     matches!(option.get_action(), ArgAction::Append)
 }
@@ -73,8 +63,8 @@ pub(super) fn from_environment(server: &Server<'_>, environment: &Environment) -
 }
 
 pub(super) fn from_file(server: &Server<'_>, file: &Path) -> Result<Values> {
-    let text =
-        read(file).map_err(|source| SettingsError::File { path: file.to_owned(), source })?;
+    let text = read_text(file, FILE_BYTES_MAX)
+        .map_err(|source| SettingsError::File { path: file.to_owned(), source })?;
     let source = file.display().to_string();
     let document = Document::parse(text.as_str()).map_err(|error| {
         // The parser's own message quotes the line, which may hold a secret.

@@ -17,6 +17,7 @@ use crate::config::{Company, SettingError, Settings, check_name, require};
 use kanjo_auth::files::{private_dir, write_private};
 use kanjo_auth::{ApiKey, AuthDir, AuthError, Scope, add_credential};
 use kanjo_client::keys::{KeyError, KeyFile, KeyStore};
+use kanjo_runtime::files::read_text;
 use kanjo_types::Genesis;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -222,10 +223,13 @@ fn malformed(path: &Path, error: impl ToString) -> AuthError {
     AuthError::Content { path: path.to_owned(), problem: error.to_string() }
 }
 
+/// Maximum size of a genesis, a company or a report.
+const JSON_BYTES_MAX: u64 = 256 << 20;
+
 /// Reads a file of a private directory. It holds no secret, so its own mode does not matter.
 pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, AuthError> {
-    let bytes = std::fs::read(path).map_err(io_error(path))?;
-    let mut json = serde_json::Deserializer::from_slice(&bytes);
+    let text = read_text(path, JSON_BYTES_MAX).map_err(io_error(path))?;
+    let mut json = serde_json::Deserializer::from_str(&text);
     let value = serde_path_to_error::deserialize(&mut json).map_err(|it| malformed(path, it))?;
     json.end().map(|()| value).map_err(|it| malformed(path, it))
 }

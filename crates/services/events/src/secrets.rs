@@ -8,7 +8,7 @@ use crate::RelayError;
 use crate::error::random;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kanjo_auth::files::{FileVersion, read_private, write_private};
+use kanjo_auth::files::{FileVersion, read_private_text, write_private};
 use parking_lot::Mutex;
 use ring::hmac;
 use std::ops::RangeInclusive;
@@ -58,9 +58,8 @@ impl Secrets {
     /// # Errors
     /// Fails if other users can read the file, or it holds anything but one to four secrets.
     pub fn read(path: &Path) -> Result<Self, RelayError> {
-        let bytes = read_private(path)?;
-        let lines = str::from_utf8(&bytes).unwrap_or_default().split_whitespace();
-        let secrets = Self(lines.map(str::to_owned).collect::<Vec<_>>().into());
+        let text = read_private_text(path)?;
+        let secrets = Self(text.split_whitespace().map(str::to_owned).collect::<Vec<_>>().into());
         if (1..=SECRETS_MAX).contains(&secrets.count())
             && secrets.0.iter().all(|it| key_of(it).is_some())
         {

@@ -16,7 +16,7 @@
 //! ```
 
 pub use kanjo_auth::client_of;
-use kanjo_auth::files::{read_private, write_private};
+use kanjo_auth::files::{read_private_text, write_private};
 use kanjo_auth::{AuthDir, AuthError};
 use kanjo_custody::Limits;
 use kanjo_types::{Access, ChainId, Genesis, PublicKey, UserId};
@@ -311,7 +311,7 @@ fn invalid(path: &Path) -> impl FnOnce(serde_json::Error) -> AuthError {
 }
 
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T, AuthError> {
-    serde_json::from_slice(&read_private(path)?).map_err(invalid(path))
+    serde_json::from_str(&read_private_text(path)?).map_err(invalid(path))
 }
 
 pub(crate) fn write(path: &Path, value: &impl Serialize) -> Result<(), AuthError> {

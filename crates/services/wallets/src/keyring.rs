@@ -8,7 +8,7 @@
 
 use crate::directory::{Directory, KEY_NAME, KeyEntry, Settings};
 use kanjo_auth::AuthError;
-use kanjo_auth::files::{FileVersion, read_private};
+use kanjo_auth::files::{FileVersion, read_private, read_private_text};
 use kanjo_client::keys::{KeyError, KeyFile, KeyStore, Passphrase};
 use kanjo_custody::pkcs11::Pkcs11Error;
 use kanjo_custody::{KeySource, SigningKey, SigningKeyError};
@@ -233,8 +233,25 @@ fn passphrase_of(
             .cloned()
             .ok_or_else(|| KeyError::PassphraseNeeded(KEY_NAME.to_owned()))?);
     };
+    Ok(Passphrase::new(read_private_text(&directory.path().join(file))?.to_string())?)
+}
+
+/// Decrypts a key with the passphrase in `file`, or else the one that the process was `given`.
+fn decrypt(
+    key: &KeyFile,
+    directory: &Directory,
+    file: Option<&Path>,
+    given: Option<&Passphrase>,
+) -> Result<KeyFile, KeyringError> {
+    let decrypted =
+        passphrase_of(directory, file, given).and_then(|it| Ok(key.decrypt(Some(&it))?));
+    let (Err(_), Some(file)) = (&decrypted, file) else { return decrypted };
+    // Version 0.1.0 encrypted under any bytes, such as random ones, and replaced those that are not
+    // UTF-8.
     let bytes = read_private(&directory.path().join(file))?;
-    Ok(Passphrase::new(String::from_utf8_lossy(&bytes).trim_end_matches(['\r', '\n']).to_owned())?)
+    let text = String::from_utf8_lossy(&bytes);
+    let replaced = Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?;
+    key.decrypt(Some(&replaced)).or(decrypted)
 }
 
 fn open_key(
@@ -243,16 +260,44 @@ fn open_key(
     entry: &KeyEntry,
     passphrase: Option<&Passphrase>,
 ) -> Result<Arc<SigningKey>, KeyringError> {
-    let passphrase = passphrase_of(directory, entry.passphrase_file.as_deref(), passphrase)?;
+    let file = entry.passphrase_file.as_deref();
     let source = match &entry.pkcs11 {
-        Some(uri) => KeySource::Pkcs11 { uri: uri.parse()?, pin: passphrase },
+        Some(uri) => KeySource::Pkcs11 {
+            uri: uri.parse()?,
+            pin: passphrase_of(directory, file, passphrase)?,
+        },
         None => {
-            let file =
-                KeyStore::new(directory.path()).load(&settings.key_name(entry.public_key))?;
-            KeySource::File(file.decrypt(Some(&passphrase))?)
+            let key = KeyStore::new(directory.path()).load(&settings.key_name(entry.public_key))?;
+            KeySource::File(decrypt(&key, directory, file, passphrase)?)
         }
     };
     let key = Some(source.open()?).filter(|key| key.public() == entry.public_key);
     let wrong = || KeyringError::WrongKey(directory.path().to_owned(), entry.public_key);
     key.map(Arc::new).ok_or_else(wrong)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::setup::RANDOM_PASSPHRASE_COST;
+    use kanjo_client::keys::Protection;
+    use kanjo_types::signature::KeyKind;
+
+    #[test]
+    fn a_key_opens_with_its_passphrase_file_as_this_or_the_first_release_read_it() {
+        let files = tempfile::tempdir().unwrap();
+        let (directory, name) = (Directory::new(files.path()), Path::new("passphrase"));
+        for (bytes, text) in [
+            (&b"\xef\xbb\xbfwords\r\n"[..], "words"),
+            (b"\xef\xbb\xbfwords\r\n", "\u{feff}words"),
+            (b"\xff\xfew\0", "w"),
+            (b"a\xe4b\n", "a\u{fffd}b"),
+        ] {
+            kanjo_auth::files::write_private(&files.path().join(name), bytes).unwrap();
+            let passphrase = Passphrase::new(text.to_owned()).unwrap();
+            let protection = Protection::Passphrase(&passphrase, RANDOM_PASSPHRASE_COST);
+            let key = KeyFile::generate(KEY_NAME, KeyKind::Ed25519, protection).unwrap();
+            assert!(!decrypt(&key, &directory, Some(name), None).unwrap().is_encrypted());
+        }
+    }
 }

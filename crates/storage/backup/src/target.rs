@@ -3,10 +3,10 @@
 use crate::{BackupError, Damage, s3};
 use futures_util::TryStreamExt as _;
 use kanjo_runtime::backoff::transfer_time;
+use kanjo_runtime::files::{Readers, create_dirs};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetOptions, GetResult, ObjectStore, ObjectStoreExt as _, PutMode};
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -70,8 +70,7 @@ impl Store {
             Target::S3 { bucket, prefix } => (Box::new(s3::bucket(bucket)?), prefix.clone()),
             Target::Directory(dir) => {
                 if creates {
-                    let created =
-                        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+                    let created = create_dirs(dir, Readers::Owner);
                     created.map_err(BackupError::io(dir))?;
                 } else if !dir.is_dir() {
                     return Err(BackupError::NoBackup(target.to_string()));

@@ -7,6 +7,7 @@
 //! - A 512-byte sector is written atomically. There is no atomicity or ordering across sectors.
 
 #[cfg(target_os = "linux")]
+use kanjo_runtime::files::{Readers, create_dirs};
 use rustix::fs::Advice;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io;
@@ -204,7 +205,7 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir)
+        create_dirs(dir, Readers::Anyone)
     }
 
     #[expect(clippy::disallowed_methods, reason = "callers sync the directory")]

@@ -20,12 +20,13 @@ use crate::audit::signing::SignedEntry;
 use crate::now_ms;
 use crate::principal::PHONE_NAME;
 use kanjo_limits::ClientId;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_types::Hash;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -358,7 +359,7 @@ fn open_file(path: &Path) -> io::Result<File> {
 
 impl Writer {
     fn open(directory: &Path, file_bytes_max: u64) -> Result<Self, AuditError> {
-        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        let created = create_dirs(directory, Readers::Owner);
         created.map_err(|error| AuditError::io(directory, error))?;
         let end = reader::end(directory)?;
         let path = reader::path(directory, end.file);

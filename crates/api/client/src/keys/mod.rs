@@ -23,6 +23,7 @@ pub use kanjo_biometric::Readings;
 pub use sketch::{Sketch, SketchError};
 pub use store::KeyStore;
 
+use kanjo_api::spreadsheet::BYTE_ORDER_MARK;
 use kanjo_types::PublicKey;
 use kanjo_types::signature::{KeyKind, SecretKey};
 use seal::EncryptedSeed;
@@ -285,7 +286,13 @@ impl KeyFile {
                 let passphrase =
                     passphrase.ok_or_else(|| KeyError::PassphraseNeeded(self.name.clone()))?;
                 let associated_data = associated_data(self.kind, &self.public);
-                seal::open(sealed, passphrase.0.as_bytes(), &associated_data)?.ok_or_else(wrong)?
+                let open = |text: &str| seal::open(sealed, text.as_bytes(), &associated_data);
+                match open(&passphrase.0)? {
+                    Some(seed) => seed,
+                    // Version 0.1.0 took a file's byte order mark for a part of the passphrase.
+                    None => open(&Zeroizing::new([BYTE_ORDER_MARK, &passphrase.0].concat()))?
+                        .ok_or_else(wrong)?,
+                }
             }
         };
         let key = SecretKey::from_seed(self.kind, *seed).map_err(|_| wrong())?;
@@ -312,6 +319,15 @@ mod tests {
     use super::*;
 
     const CHEAP: KdfCost = KdfCost { memory_kib: 64, passes: 1, lanes: 1 };
+
+    #[test]
+    fn a_key_encrypted_under_a_byte_order_mark_and_words_opens_with_the_words() {
+        let passphrase = |text: &str| Passphrase::new(text.to_owned()).unwrap();
+        let protection = Protection::Passphrase(&passphrase("\u{feff}tall green"), CHEAP);
+        let key = KeyFile::generate("ann", KeyKind::Ed25519, protection).unwrap();
+        assert_eq!(key.unlock(Some(&passphrase("tall green"))).unwrap().public(), key.public());
+        assert!(key.unlock(Some(&passphrase("tall"))).is_err());
+    }
 
     fn passphrase(text: &str) -> Passphrase {
         Passphrase::new(text.to_owned()).expect("not empty")

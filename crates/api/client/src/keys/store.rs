@@ -1,10 +1,10 @@
 //! A directory of key files.
 
 use super::{KEY_FILE_VERSION, KeyError, KeyFile, check_name};
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, read_within};
+use kanjo_runtime::text::UTF_8;
 use kanjo_types::PublicKey;
 use std::fs;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -80,10 +80,9 @@ impl KeyStore {
     /// # Errors
     /// [`KeyError::Version`], [`KeyError::Damaged`] or [`KeyError::Io`].
     pub fn load_file(path: &Path) -> Result<KeyFile, KeyError> {
-        let mut bytes = Zeroizing::new(Vec::with_capacity(2048));
-        fs::File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
-            .map_err(io(path))?;
+        let file = fs::File::open(path).and_then(|file| read_within(file, FILE_BYTES_MAX));
+        let file = Zeroizing::new(file.map_err(io(path))?);
+        let bytes = Zeroizing::new(UTF_8.decode(&file).0.into_owned().into_bytes());
         let path = path.to_path_buf();
         match serde_json::from_slice::<KeyFile>(&bytes) {
             Ok(key) if key.version == KEY_FILE_VERSION => Ok(key),

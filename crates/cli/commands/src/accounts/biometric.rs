@@ -3,14 +3,13 @@
 use clap::Args;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::read_text;
 use kanjo_cli_kit::output::text::{bold, note};
 use kanjo_cli_kit::say;
 use kanjo_client::keys::{KeyError, KeyFile, Readings, Sketch, SketchError};
 use kanjo_runtime::files::Readers;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -104,11 +103,8 @@ fn reproduce(ctx: &Context, args: &BiometricArgs, readings: &Readings) -> CliRes
 }
 
 fn read_json<T: DeserializeOwned>(path: &Path, expected: &str) -> CliResult<T> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| CliError::file(path, error))?;
-    serde_json::from_slice(&bytes)
-        .map_err(|error| CliError::file(path, format!("not {expected} of at most 4 MiB: {error}")))
+    serde_json::from_str(&Zeroizing::new(read_text(path, FILE_BYTES_MAX)?))
+        .map_err(|error| CliError::file(path, format!("not {expected}: {error}")))
 }
 
 fn explain(error: SketchError) -> CliError {

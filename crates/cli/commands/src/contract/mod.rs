@@ -10,6 +10,7 @@ use alloy_primitives::{Bytes, hex};
 use clap::{Args, Subcommand};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::files::{DOCUMENT_BYTES_MAX, read_text};
 use kanjo_cli_kit::output::text::{bold, dim, grouped};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::{SendOutcome, SignArgs, pick_signer, print_sent, send_cosigned};
@@ -188,7 +189,7 @@ pub fn not_ethereum(key: &str) -> CliError {
 }
 
 fn read_code(path: &Path) -> CliResult<Vec<u8>> {
-    let text = std::fs::read_to_string(path).map_err(|error| CliError::file(path, error))?;
+    let text = read_text(path, DOCUMENT_BYTES_MAX)?;
     let artifact: Value = serde_json::from_str(&text).unwrap_or_default();
     let inner =
         ["/bytecode/object", "/bytecode"].iter().find_map(|at| artifact.pointer(at)?.as_str());

@@ -15,7 +15,7 @@
 
 use kanjo_auth::AuthError;
 use kanjo_auth::files::private_dir;
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, read_text};
 use kanjo_transport::keys::TransportKey;
 use kanjo_types::block::{Certificate, Header, Vote, challenge, integrity_answer, vote_digest};
 use kanjo_types::genesis::{GenesisError, check_version};
@@ -23,7 +23,7 @@ use kanjo_types::membership::{Notice, NoticeSignature, notice_digest};
 use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{ChainId, Genesis, Hash};
 use std::fs;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 pub use kanjo_replica::storage::layout::{certificates_path, log_path, state_path};
@@ -217,13 +217,7 @@ pub fn load_genesis(dir: &Path) -> Result<Genesis, DataError> {
 /// Returns [`DataError`] if the file cannot be read or parsed, or the genesis is invalid.
 pub fn read_genesis(path: &Path) -> Result<Genesis, DataError> {
     let invalid = |reason: String| DataError::NotAGenesis { path: path.to_owned(), reason };
-    let mut bytes = Vec::new();
-    fs::File::open(path)
-        .and_then(|file| file.take(GENESIS_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(io_error(path))?;
-    if bytes.len() as u64 > GENESIS_BYTES_MAX {
-        return Err(invalid(format!("the file exceeds the limit of {GENESIS_BYTES_MAX} bytes")));
-    }
+    let bytes = read_text(path, GENESIS_BYTES_MAX).map_err(io_error(path))?.into_bytes();
     let refused = |source| DataError::Genesis { path: path.to_owned(), source };
     check_version(&bytes).map_err(|error| refused(error.into()))?;
     let genesis: Genesis =

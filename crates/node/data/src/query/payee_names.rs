@@ -13,7 +13,7 @@
 
 use kanjo_api::payee_name::{PAYEE_NAME, PayeeNameOpening, is_valid_payee_name};
 use kanjo_ledger::Ledger;
-use kanjo_runtime::files::{Readers, replace, sync_parent};
+use kanjo_runtime::files::{Readers, create_dirs, replace, sync_parent};
 use kanjo_types::hash::{Tag, digest_of};
 use kanjo_types::record::{Record, RowKey, Table};
 use kanjo_types::{Hash, UserId};
@@ -164,7 +164,7 @@ impl PayeeNames {
             return Ok(());
         }
         let path = self.path(group);
-        fs::create_dir_all(&self.dir)?;
+        create_dirs(&self.dir, Readers::Anyone)?;
         let mut file = fs::OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
         file.write_all(new.as_bytes())?;
         file.sync_data()?;

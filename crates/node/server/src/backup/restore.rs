@@ -16,6 +16,7 @@ use kanjo_node_data::persist::snapshot::Snapshot;
 use kanjo_node_data::persist::{data, repair, timelines, watermark};
 use kanjo_node_data::query::payee_names;
 use kanjo_replica::history::mark_expired;
+use kanjo_runtime::files::{Readers, create_dirs};
 use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
 use kanjo_store::log::{BlockLog, LogOptions};
@@ -508,7 +509,7 @@ fn select<'a>(
 }
 
 fn create_dir(dir: &Path) -> Result<(), BackupError> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(BackupError::io(dir))
+    create_dirs(dir, Readers::Owner).map_err(BackupError::io(dir))
 }
 
 fn write_file<T: AsRef<[u8]>>(
