@@ -1,12 +1,46 @@
 //! CSV that a spreadsheet opens without changing or running anything in it.
+//!
+//! The console has the same rules in `web/src/console/csv.ts`. Both pass the cases in
+//! `testing/fixtures/spreadsheet-cells.json`.
 
 use kanjo_types::invariant::guaranteed;
+use regex_lite::Regex;
 use std::borrow::Cow;
+use std::sync::LazyLock;
 
 /// Starts a file. Without it, Excel reads UTF-8 in the system's code page, such as Shift_JIS.
 pub const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// Excel shows and saves a longer whole number with an exponent.
 const PLAIN_DIGITS_MAX: usize = 11;
+/// No longer text is taken for a number or a date, unless it is all digits.
+const CONVERTED_BYTES_MAX: usize = 255;
+
+/// What a spreadsheet takes for a number, a date, a time, a truth value or an error.
+static CONVERTED: LazyLock<Regex> = LazyLock::new(|| {
+    let month = "(jan(uary)?|feb(ruary)?|mar(ch)?|apr(il)?|may|june?|july?|aug(ust)?|sep(t|tember)?\
+        |oct(ober)?|nov(ember)?|dec(ember)?)";
+    let time = r"(D+:D{1,2}(:D{1,2}(\.D+)?)?( ?[ap]m?)?|D{1,2} [ap]m?)";
+    let dates = [
+        "(D{1,2}|D{4})[-/]D{1,2}([-/]D{1,2})?|D{1,2}[-/](D{1,2}[-/])?D{4}|(D+年)?D+月(D+日)?",
+        &format!("D{{1,2}}[-/. ]*{month}([-/., ]*D{{2,4}})?|{month}([-/., ]*D{{1,4}}){{1,2}}"),
+    ];
+    let forms = [
+        r"\(?[$€£¥]? ?[.,]?D(D|[.,' ])*([%$€£¥]|e[+-]?D+)?\)?|D+ D+/D+",
+        &format!("({})( {time})?|{time}", dates.join("|")),
+        r"true|false|#N/A|#[a-z/0]+[!?]",
+    ];
+    let pattern = format!("(?i)^ *({}) *$", forms.join("|")).replace('D', "[0-9０-９]");
+    guaranteed(Regex::new(&pattern).ok(), "the pattern is valid")
+});
+
+/// Returns text without the white space and invisible marks at its ends. An id is the same with
+/// and without them, because nobody sees them in a cell.
+#[must_use]
+pub fn trimmed(text: &str) -> &str {
+    text.trim_matches(|it: char| {
+        it.is_whitespace() || matches!(it, '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
+    })
+}
 
 /// Puts an apostrophe before text that a spreadsheet would run as a formula. That includes text
 /// after a semicolon, where a spreadsheet with a decimal comma starts a cell despite any quotes.
@@ -21,38 +55,16 @@ pub fn escape_formula(text: &str) -> Cow<'_, str> {
     text.split_inclusive(';').flat_map(escape).collect::<String>().into()
 }
 
-fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-fn is_decimal(text: &str) -> bool {
-    is_digits(&text.replacen('.', "", 1))
-}
-
-/// Returns whether text is a number with an exponent, such as `1.23457E+11`.
-#[must_use]
-pub fn has_exponent(text: &str) -> bool {
-    text.split_once(['e', 'E']).is_some_and(|(number, exponent)| {
-        is_decimal(number) && is_digits(exponent.strip_prefix(['+', '-']).unwrap_or(exponent))
-    })
-}
-
-/// Returns whether a spreadsheet would take text for a number or a date, and spell it differently.
+/// Returns whether a spreadsheet would spell text differently once it has read it.
 fn is_converted(text: &str) -> bool {
-    if is_digits(text) {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text.len() > PLAIN_DIGITS_MAX || (text.len() > 1 && text.starts_with('0'));
     }
-    let widths: Option<Vec<usize>> =
-        text.splitn(4, ['-', '/']).map(|part| is_digits(part).then_some(part.len())).collect();
-    let is_date = matches!(
-        widths.as_deref(),
-        Some([1 | 2 | 4, 1 | 2] | [1 | 2, 4] | [1 | 2 | 4, 1 | 2, 1 | 2] | [1 | 2, 1 | 2, 4])
-    );
-    is_date || is_decimal(text) || has_exponent(text)
+    text.len() <= CONVERTED_BYTES_MAX && CONVERTED.is_match(text)
 }
 
 /// Returns the cell for a text, such as a name or an id. It starts with an added apostrophe if a
-/// spreadsheet would run it, or change it as it does `00123`, `1E5` and `3-12`.
+/// spreadsheet would run it, or change it as it does `00123`, `15%` and `3-12`.
 #[must_use]
 pub fn escape(text: &str) -> String {
     if is_converted(text) { format!("'{text}") } else { escape_formula(text).into_owned() }
@@ -90,14 +102,17 @@ mod tests {
 
     #[test]
     fn text_that_a_spreadsheet_would_run_or_change_is_escaped_reversibly() {
-        let formulas = ["=1+1", " @SUM(A1)", "-2", "+2", "\tx", "＝1", "'x", "'007"];
-        let numbers = ["007", "123456789012", "1.50", "1E5", "1.2e+11", "3-12", "2027/1/4"];
-        for text in formulas.into_iter().chain(numbers) {
-            assert_eq!(escape(text), format!("'{text}"));
-            assert_eq!(unescape(&escape(text)), text);
-        }
-        for text in ["", "a=1", "0", "12345678901", "2027-001", "E5", "INV-007", "請求書"] {
-            assert_eq!((escape(text).as_str(), unescape(text).as_str()), (text, text));
+        let cases = include_str!("../../../../testing/fixtures/spreadsheet-cells.json");
+        let cases: serde_json::Value = serde_json::from_str(cases).unwrap();
+        let texts =
+            |name: &str| serde_json::from_value::<Vec<String>>(cases[name].clone()).unwrap();
+        let mut pairs: Vec<(String, String)> =
+            serde_json::from_value(cases["others"].clone()).unwrap();
+        pairs.extend(texts("marked").into_iter().map(|it| (it.clone(), format!("'{it}"))));
+        pairs.extend(texts("unchanged").into_iter().map(|it| (it.clone(), it)));
+        for (text, cell) in pairs {
+            assert_eq!(escape(&text), cell);
+            assert_eq!(unescape(&cell), text);
         }
     }
 }

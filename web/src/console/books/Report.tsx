@@ -50,12 +50,12 @@ function Export<Row extends Line | Total>({
     value === null ? null : `${typeof value === "bigint" ? unit?.units(value) : value}`;
   const save = () => {
     // The file has display units.
-    const titles = columns.map((it) => it.replace(/_minor$/, ""));
-    const table = [titles, ...rows.map((row) => columns.map((column) => cell(row[column])))];
+    const header = columns.map((it) => ({ title: it.replace(/_minor$/, ""), isText: !it.endsWith("_minor") }));
+    const table = rows.map((row) => columns.map((column) => cell(row[column])));
     download(
       `${[name, unit?.symbol, date, height].filter((it) => it !== null).join("-")}.csv`,
       "text/csv",
-      toCsv(table),
+      toCsv(header, table),
     );
   };
   return (

@@ -42,12 +42,13 @@ export function Rows({
       {truncated && <span className="warn"> · {t("sql.truncated")}</span>}
     </span>
   );
+  const csvColumns = columns.map(({ name, type }) => ({ title: name, isText: !NUMERIC.test(type) && type !== "date" }));
   const exportCsv = (
     <Button
       variant="default"
       size="xs"
       leftSection={<Download size={14} />}
-      onClick={() => download(`query-${height}.csv`, "text/csv", toCsv([columns.map((it) => it.name), ...rows]))}
+      onClick={() => download(`query-${height}.csv`, "text/csv", toCsv(csvColumns, rows))}
     >
       {t("exportCsv")}
     </Button>
