@@ -8,7 +8,7 @@
 
 use super::{DataArg, keyring_error, relative_to, require_encrypted, webhook};
 use clap::Args;
-use kanjo_auth::files::{private_dir, read_private};
+use kanjo_auth::files::{private_dir, read_private_text};
 use kanjo_auth::pki::{self, Authority, CERTIFICATE_DAYS};
 use kanjo_auth::{ApiKey, AuthDir, Credential, Scope, Scopes};
 use kanjo_cli_commands::accounts::quota::operators;
@@ -133,6 +133,11 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         name_manager(ctx, &mut session, &args.name, user)?;
     }
     ctx.home.add_manager(chain, treasury, directory.path())?;
+    let what = match (is_found, own.is_empty()) {
+        (true, _) => "Rebuilt the",
+        (false, true) => "Set up a",
+        (false, false) => "Found the",
+    };
     if own.is_empty() {
         // A lost directory has shared a key of the plain name, and names are never reused.
         let successor = format!("{FIRST_CLIENT}@{}", kanjo_auth::now_ms() / 1_000);
@@ -150,7 +155,6 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         "key_file": key_file, "webhook_secret_file": secret_file, "sent": sent,
     });
     ctx.output(&json, || {
-        let what = if is_found { "Rebuilt the" } else { "Set up a" };
         say!("{what} Wallets Manager in {}.", bold(&data.to_string()));
         say!("  user      {user}, named {}", args.name);
         say!("  treasury  {treasury}");
@@ -292,8 +296,7 @@ fn generate_key(ctx: &Context, passphrase_file: Option<&Path>) -> CliResult<KeyF
     let (passphrase, cost) = match passphrase_file {
         None => (ctx.new_passphrase(KEY_NAME)?, KdfCost::default()),
         Some(file) if file.exists() => {
-            let text = String::from_utf8_lossy(&read_private(file)?).into_owned();
-            (Passphrase::new(text.trim_end_matches(['\r', '\n']).to_owned())?, KdfCost::default())
+            (Passphrase::new(read_private_text(file)?.to_string())?, KdfCost::default())
         }
         Some(file) => {
             (setup::create_passphrase(file).map_err(keyring_error)?, RANDOM_PASSPHRASE_COST)
@@ -361,6 +364,11 @@ fn enroll(directory: &Directory, ledger: &Path, args: &InitArgs, is_attached: bo
     let (own, root) = (AuthDir::of(directory.path()), AuthDir::of(ledger));
     if !args.hosts.is_empty() && !own.certificate().exists() {
         Authority::open(&root)?.issue(&own, &args.hosts, CERTIFICATE_DAYS)?;
+    }
+    if args.key.is_some() && root.certificate().exists() && !own.certificate().exists() {
+        note(
+            "warning: the ledger has TLS, but this manager has none; repeat this with --host NAME",
+        );
     }
     let key_file = directory.path().join(NODE_KEY_FILE);
     if is_attached || key_file.exists() {

@@ -15,6 +15,7 @@ use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use kanjo_api::spreadsheet::trimmed;
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{idempotency_key, parse_json, read_body};
@@ -124,7 +125,16 @@ impl<T: DeserializeOwned> FromRequest<Arc<Api>> for Body<T> {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
+/// Refuses an id that a table would show, and an import would read, as another one.
+fn check_unpadded((field, id): (String, String)) -> Result<()> {
+    if trimmed(&id) == id {
+        return Ok(());
+    }
+    let detail = format!("{id:?} starts or ends with a space or an invisible mark; remove that.");
+    Err(problem::invalid(Refusal::InvalidLabel.code(), &detail, &field))
+}
+
+impl<T: RequestBody + Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
     type Rejection = ApiError;
 
     async fn from_request(request: Request, api: &Arc<Api>) -> Result<Self> {
@@ -132,6 +142,7 @@ impl<T: Serialize + DeserializeOwned> FromRequest<Arc<Api>> for Command<T> {
         let principal = parts.extensions.get::<Principal>().ok_or(Denial::NoCredential)?;
         let client = client_of(principal.name().ok_or(Denial::NoCredential)?);
         let body: T = read_json(&parts.headers, body).await?;
+        body.external_ids().into_iter().try_for_each(check_unpadded)?;
         let canonical = serde_json::to_string(&body);
         let canonical = canonical.map_err(|it| ApiError::bad_request(it.to_string(), "body"))?;
         let intent =

@@ -156,7 +156,9 @@ fn certificate_problem(expires_ms: u64) -> Option<Problem> {
 #[utoipa::path(get, path = "/v1/status", tag = "monitoring", operation_id = "get_status",
     responses((status = 200, description = "The status.", body = ManagerStatus)))]
 pub(super) async fn status(State(api): State<Arc<Api>>) -> Json<ManagerStatus> {
-    let not_ready = |code| Problem::new("not_ready", format!("Payments would fail: {code}."));
+    let not_ready = |code| {
+        Problem::new("not_ready", format!("Payments would fail: {code}. The log has the remedy."))
+    };
     let mut problems = Vec::from_iter(latest_readiness(api.clone()).await.err().map(not_ready));
     let unshared = |cause| {
         let message = format!(

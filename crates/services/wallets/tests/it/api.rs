@@ -99,6 +99,10 @@ fn invalid_requests_are_refused_and_name_their_field() {
     app.post("payments?dry_run=true", "", yen("1")).is(400, "bad_request");
     app.post("customers", "", json!({ "external_id": "treasury" })).is(422, "invalid_label");
     app.post("customers", "", json!({ "external_id": "alice" })).is(422, "external_id_taken");
+    for padded in ["alice ", "\u{a0}alice", "\u{feff}alice"] {
+        app.post("customers", "", json!({ "external_id": padded })).is(422, "invalid_label");
+        app.post("payments", "", with(yen("1"), "external_id", padded)).is(422, "invalid_label");
+    }
     App { key: String::new(), ..app.clone() }
         .post("payments", "", yen("1"))
         .is(401, "unauthenticated");
