@@ -8,12 +8,12 @@ use kanjo_bank::api::{StatementFormat, StatementOptions};
 use kanjo_bank::{BankClient, Decimal, FILE_BYTES_MAX};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult, EXIT_UNKNOWN};
+use kanjo_cli_kit::files::read_bytes;
 use kanjo_cli_kit::output::text::{
     Align, Table, bold, dim, green, group_digits, line, note, parse_duration, red, utc, write_file,
 };
 use kanjo_cli_kit::say;
 use kanjo_client::ClientError;
-use std::io::Read as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -248,15 +248,8 @@ pub(super) fn convert(ctx: &Context, args: &ConvertArgs, send: Convert) -> CliRe
 }
 
 pub(super) fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
-    let (ImportArgs { file, dry_run, allow_duplicates, .. }, mut bytes) = (args, Vec::new());
-    let read = std::fs::File::open(file)
-        .and_then(|it| it.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| CliError::file(file, error))? > FILE_BYTES_MAX {
-        return Err(CliError::file(
-            file,
-            format!("it has more than {} MiB: split it", FILE_BYTES_MAX >> 20),
-        ));
-    }
+    let ImportArgs { file, dry_run, allow_duplicates, .. } = args;
+    let bytes = read_bytes(file, FILE_BYTES_MAX as u64)?;
     let ((client, company), (key, hint)) = (args.of.open(ctx, None)?, args.key.choose()?);
     let send = |dry_run| {
         client.import(

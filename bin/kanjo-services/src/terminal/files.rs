@@ -10,6 +10,7 @@ use kanjo_bank_files::FILE_BYTES_MAX;
 use kanjo_bank_files::iso20022::MessageHeader;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{ALREADY_REPORTED, CliError, CliResult};
+use kanjo_cli_kit::files::read_bytes;
 use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::output::text::{Align, Table, green, note, write_file};
 use kanjo_cli_kit::say;
@@ -17,7 +18,6 @@ use kanjo_terminal::config::{self, Arrangement};
 use kanjo_terminal::control::{self, Instruction, ListedObligation, Request, Response};
 use kanjo_terminal::files::{self, Import};
 use serde_json::json;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// Maximum number of problems in an error message. JSON output lists all.
@@ -33,6 +33,8 @@ pub struct ImportArgs {
     /// Check the file and show what would be booked, without booking it.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    csv: kanjo_table::Options,
 }
 
 /// Export formats.
@@ -76,20 +78,14 @@ pub struct ExportArgs {
     format: Format,
 }
 
-/// Reads at most one byte more than a file may have, which the reader then refuses.
-fn read_file(path: &Path) -> CliResult<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let read = std::fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-    read.map(|_| bytes).map_err(|error| CliError::file(path, error))
-}
-
 /// Runs `kanjo terminal import`.
 pub(super) fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
     let dir = &args.at.data;
     let all = load_arrangement(dir)?;
     let me = config::secret(dir).and_then(|it| it.terminal(dir, &all)).map_err(setup_error)?.me();
-    let Import { instructions, problems } = files::read(&read_file(&args.file)?, &all, me);
+    let bytes = read_bytes(&args.file, FILE_BYTES_MAX as u64)?;
+    let Import { instructions, problems } =
+        files::read(&bytes, &args.csv, &all, me).map_err(setup_error)?;
     let (lines, owed): (Vec<usize>, Vec<Instruction>) = instructions.into_iter().unzip();
     let mut problems: Vec<_> = problems.iter().map(|it| (it.line, it.fault.to_string())).collect();
     if control::is_running(dir) {
@@ -249,7 +245,8 @@ pub(super) fn export(ctx: &Context, args: &ExportArgs) -> CliResult {
             let created = Timestamp::now();
             let header =
                 MessageHeader { id: &format!("KANJO-{}", created.as_millisecond()), created };
-            files::write_pacs009(&listed, &all, header).map_err(|error| {
+            let today = all.unit().map_err(setup_error)?.time_zone.to_datetime(created).date();
+            files::write_pacs009(&listed, &all, header, today).map_err(|error| {
                 CliError::new("file", error).hint("--format csv can hold every obligation")
             })?
         }

@@ -28,7 +28,7 @@ fn every_bad_row_is_listed_and_nothing_is_written() {
         A,,\r\n\
         B,nowhere,\r\n\
         C,,key\r\n\
-        D\r\n\
+        D,,,x\r\n\
         1.2E+11,,\r\n\
         E,,\r\n";
     let balances = "account,date,balance\n\
@@ -51,7 +51,7 @@ fn every_bad_row_is_listed_and_nothing_is_written() {
         "c.csv:4 duplicate of c.csv:2",
         "c.csv:5 not defined",
         "c.csv:6 not a public key",
-        "c.csv:7 1 cells",
+        "c.csv:7 cells do not match",
         "c.csv:8 rounded",
         "b.csv:3 duplicate of b.csv:2",
         "b.csv:4 closed through 2023-12-31",
@@ -82,16 +82,23 @@ fn every_bad_row_is_listed_and_nothing_is_written() {
 fn a_sponsor_imports_shift_jis_files_within_its_quota() {
     let fixture = with_books(&["manager"], "");
     let key = fixture.json("key new own --no-passphrase");
-    // 山田 in Shift_JIS, and in UTF-8 in the other files.
+    // 山田 in Shift_JIS, and in UTF-8 with its mark in the other files.
     let customers =
         [b"external_id,public_key\n\x8e\x52\x93\x63,\n'007,", id(&key, "public").as_bytes()]
             .concat();
-    let entries = "date,from,to,amount,reference\n2024-01-02,山田,007,30,家賃\n";
+    let entries = "\u{feff}date,from,to,amount,reference\n2024-01-02,山田,007,30,家賃\n";
     write(
         &fixture,
-        [&customers, "account,date,balance\n山田,2024-01-01,100".as_bytes(), entries.as_bytes()],
+        [
+            &customers,
+            "\u{feff}account,date,balance\n山田,2024-01-01,100".as_bytes(),
+            entries.as_bytes(),
+        ],
     );
-    let import = |sum| format!("{FILES} --as manager --control-count 2 --control-sum {sum}");
+    let unread = failing(&fixture, &format!("{FILES} --dry-run"))["problems"][0].take();
+    assert!(unread["line"] == 2 && id(&unread, "reason").contains("--encoding"), "{unread}");
+    let files = format!("{FILES} --encoding shift_jis");
+    let import = |sum| format!("{files} --as manager --control-count 2 --control-sum {sum}");
     fixture.run_ok("user quota manager --set users=1");
     let problems = failing(&fixture, &import("100.01"))["problems"].to_string();
     assert!(
@@ -105,7 +112,48 @@ fn a_sponsor_imports_shift_jis_files_within_its_quota() {
         ["007", "山田"].map(|it| id(&fixture.json(&format!("balance {it}")), "wallet").to_owned());
     fixture.run_ok(&format!("pay {own} {other} 1 --token EUR --key own"));
     fixture.run_ok(&format!("pay {other} {own} 1 --token EUR --key manager"));
-    fixture.refused(&format!("{FILES} --dry-run"), "import_exists");
+    fixture.refused(&format!("{files} --dry-run"), "import_exists");
+}
+
+#[test]
+fn a_bank_export_loads_with_mapped_columns_and_a_dry_run_shows_its_rows() {
+    let fixture = with_books(&["alice"], "");
+    let export = "Account statement;;;;;\r\nAccount:;DE02 1203;;;;\r\n\r\n\
+        Booked;Text;Debit;Credit;Currency;Balance\r\n\
+        07.03.2024;Salary;;1.820;EUR;1.820\r\n\
+        25.03.2024;Rent;950,50 €;;EUR;869,50\r\n";
+    std::fs::write(fixture.dir().join("bank.csv"), export).unwrap();
+    let import = "import --token EUR --entries bank.csv --fill account=alice --column date=Booked \
+        --ignore-other-columns";
+    let mistyped = failing(&fixture, &format!("{import} --column reference=Txt --dry-run"));
+    assert!(mistyped["problems"].to_string().contains("the title 'Txt'"), "{mistyped}");
+    let import = format!("{import} --column reference=Text");
+    let expected = json!([{
+        "file": "bank.csv",
+        "header_line": 4,
+        "columns": ["date", "account", "debit", "credit", "currency", "reference"],
+        "rows": [
+            { "line": 5, "cells": ["2024-03-07", "alice", "", "1820.00", "EUR", "Salary"] },
+            { "line": 6, "cells": ["2024-03-25", "alice", "950.50", "", "EUR", "Rent"] },
+        ],
+    }]);
+    assert_eq!(fixture.json(&format!("{import} --dry-run"))["samples"], expected);
+    fixture.run_ok(&format!("{import} --control-count 1 --control-sum 869.50"));
+    assert_eq!(fixture.balance("alice", "EUR"), "86950");
+}
+
+#[test]
+fn an_id_is_refused_if_a_customer_has_it_with_a_space() {
+    let fixture = with_books(&["manager"], "");
+    let label = json!({
+        "type": "label", "target": { "user": fixture.json("user show manager")["id"] },
+        "external_id": "M-20 ", "category": null, "metadata": {},
+    });
+    submit(&fixture, "manager", json!([label]));
+    let balances = "account,date,balance\n\"M-20 \",2024-01-02,64";
+    write(&fixture, [b"external_id\nM-20", balances.as_bytes(), b"date,account,amount"]);
+    let problems = failing(&fixture, &format!("{FILES} --as manager --dry-run"))["problems"].take();
+    assert!(id(&problems[0], "reason").contains("the customer \"M-20 \""), "{problems}");
 }
 
 #[test]

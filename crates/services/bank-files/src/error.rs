@@ -1,31 +1,10 @@
 //! The errors of readers and writers.
 
 use crate::Decimal;
-
-/// Maximum length of a quotation from a file, in characters.
-const EXCERPT_CHARS_MAX: usize = 60;
-
-/// Shortens text from a file and escapes its control characters, so that a message can quote it.
-#[must_use]
-pub fn excerpt(text: &str) -> String {
-    text.chars().take(EXCERPT_CHARS_MAX).collect::<String>().escape_debug().to_string()
-}
+use kanjo_table::excerpt;
 
 /// A fault and its place in a file.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {fault}")]
-pub struct Problem<F = Fault> {
-    /// The one-based line, or the record of a fixed-width file.
-    pub line: usize,
-    /// What is wrong.
-    pub fault: F,
-}
-
-impl From<Problem> for Vec<Problem> {
-    fn from(problem: Problem) -> Self {
-        vec![problem]
-    }
-}
+pub type Problem<F = Fault> = kanjo_table::Problem<F>;
 
 /// Collects all values, or else the problems of all results.
 pub(crate) fn collect_all<T>(
@@ -47,8 +26,11 @@ pub enum Fault {
     /// The file exceeds this limit, of these units.
     #[error("the file has more than {0} {1}: split it")]
     Limit(usize, &'static str),
-    /// The bytes are not text in the named encoding.
-    #[error("the text is not valid {0}: save the file as UTF-8")]
+    /// The file is no table, or a row or cell of it cannot be read.
+    #[error(transparent)]
+    Table(#[from] kanjo_table::Fault),
+    /// An XML file is not text in the named encoding, or that is unknown.
+    #[error("the text is not valid {0}: save the file as UTF-8, and declare that")]
     Encoding(String),
     /// The file is not well-formed in the named syntax.
     #[error("malformed {0}: {1}")]
@@ -67,6 +49,9 @@ pub enum Fault {
     /// A header follows its message, and could be taken for that of the next one, or has lost it.
     #[error("no message follows this AppHdr: put each header before its Document")]
     LoneHeader,
+    /// A Zengin file goes on after its end record.
+    #[error("it comes after the end record: remove it, or import each file by itself")]
+    AfterEnd,
     /// The file holds no payment.
     #[error("there are no payments")]
     Empty,
@@ -95,18 +80,6 @@ pub enum Fault {
     /// The named control total, first, is not the sum of the payments.
     #[error("the stated sum ({0}) is {1}, but the payments add up to {2}")]
     Sum(&'static str, Decimal, Decimal),
-    /// The separator in an amount can be a decimal mark or a thousands separator.
-    #[error("the amount {0} is ambiguous: write it without a thousands separator or extra zeros")]
-    AmbiguousAmount(String),
-    /// A CSV column is unknown, and could change the meaning of a payment.
-    #[error(
-        "the column '{0}' is unknown: the columns are to, amount and reference, and optionally \
-         from, currency, date and note"
-    )]
-    UnknownColumn(String),
-    /// The cells of a CSV row do not match the header.
-    #[error("its cells do not match the header's columns: put a value with a separator in quotes")]
-    Cells,
     /// A row of an export is marked as settled.
     #[error("it is marked as settled: remove the row")]
     Settled,

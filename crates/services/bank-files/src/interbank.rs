@@ -3,6 +3,7 @@
 use crate::iso20022::{Agent, pacs};
 use crate::{Decimal, Fault, Problem, spreadsheet, text};
 use jiff::civil::Date;
+use kanjo_table::{Options, Unit};
 
 /// A payment between two banks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -13,8 +14,8 @@ pub struct Payment {
     pub route: Route,
     /// The interbank settlement amount.
     pub amount: Decimal,
-    /// The currency, which a CSV file need not state.
-    pub currency: Option<String>,
+    /// The currency.
+    pub currency: String,
     /// The identity: the UETR in lower case, or else the most specific other id.
     pub reference: String,
     /// The interbank settlement date.
@@ -65,15 +66,15 @@ pub fn is_uetr(text: &str) -> bool {
         && text.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit())
 }
 
-/// Reads a file of `pacs.008` and `pacs.009` messages, or of CSV. `decimals` are the decimal places
-/// of the expected currency, which decide whether an amount in CSV is ambiguous.
+/// Reads a file of `pacs.008` and `pacs.009` messages, or of CSV in `unit` and with `options`.
 ///
 /// The result is never empty. If it holds any problem, no payment of the file may be booked.
 #[must_use]
-pub fn read(bytes: &[u8], decimals: u8) -> Vec<Result<Payment, Problem>> {
-    let entries = text::decode(bytes).and_then(|text| match text.trim_start().starts_with('<') {
+pub fn read(bytes: &[u8], unit: &Unit, options: &Options) -> Vec<Result<Payment, Problem>> {
+    let text = text::decode(bytes, options.encoding());
+    let entries = text.and_then(|text| match text.trim_start().starts_with('<') {
         true => pacs::read(&text),
-        false => spreadsheet::read(&text, decimals),
+        false => spreadsheet::read(&text, unit, options),
     });
     match entries {
         Ok(entries) if entries.is_empty() => vec![Err(Fault::Empty.at(1))],

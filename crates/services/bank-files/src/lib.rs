@@ -28,7 +28,8 @@ mod xml;
 pub mod zengin;
 
 pub use decimal::{Decimal, ParseDecimalError};
-pub use error::{Fault, Problem, WriteError, excerpt};
+pub use error::{Fault, Problem, WriteError};
+pub use kanjo_table::excerpt;
 
 /// Maximum size of a file that is read, in bytes.
 pub const FILE_BYTES_MAX: usize = 32 << 20;

@@ -1,8 +1,9 @@
-//! Character encodings, line numbers and dates.
+//! The size and encoding of a file, and dates.
 
 use crate::{FILE_BYTES_MAX, Fault, Problem, excerpt};
-use encoding_rs::{Encoding, SHIFT_JIS, UTF_8};
 use jiff::civil::Date;
+use kanjo_runtime::text::{Encoding, UTF_8};
+pub(crate) use kanjo_table::digits as number;
 use std::borrow::Cow;
 
 /// Number of bytes in which an XML declaration is looked for.
@@ -15,27 +16,18 @@ pub(crate) fn check_size(bytes: &[u8]) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Decodes a file by its byte order mark or XML declaration, or else as UTF-8. A file that is
-/// neither XML nor UTF-8 is Shift_JIS, as Japanese spreadsheets write it.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Problem> {
+/// Decodes a file by its byte order mark. Without one, XML has the encoding that it declares, and
+/// other text has `encoding`.
+pub(crate) fn decode<'a>(
+    bytes: &'a [u8],
+    encoding: &'static Encoding,
+) -> Result<Cow<'a, str>, Problem> {
     check_size(bytes)?;
-    if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
-        let found = "a workbook or an archive: save it as CSV, or unpack it".to_owned();
-        return Err(Fault::MessageType { expected: "a text file", found }.at(1));
+    if !bytes.trim_ascii_start().starts_with(b"<") {
+        return kanjo_table::decode(bytes, encoding).map_err(Problem::cast);
     }
-    let (encoding, start) = match Encoding::for_bom(bytes) {
-        Some(found) => found,
-        None if bytes.trim_ascii_start().starts_with(b"<") => (declared_encoding(bytes)?, 0),
-        None if str::from_utf8(bytes).is_ok() => (UTF_8, 0),
-        None => (SHIFT_JIS, 0),
-    };
-    let (text, is_damaged) =
-        encoding.decode_without_bom_handling(bytes.get(start..).unwrap_or_default());
-    if is_damaged {
-        let line = LineCounter::new(&text).line(text.find('\u{fffd}').unwrap_or(0));
-        return Err(Fault::Encoding(encoding.name().to_owned()).at(line));
-    }
-    Ok(text)
+    kanjo_runtime::text::decode(bytes, declared_encoding(bytes)?)
+        .map_err(|error| Fault::Encoding(error.encoding.to_owned()).at(error.line))
 }
 
 fn declared_encoding(bytes: &[u8]) -> Result<&'static Encoding, Problem> {
@@ -48,34 +40,6 @@ fn declared_encoding(bytes: &[u8]) -> Result<&'static Encoding, Problem> {
     // A declaration that is legible as ASCII is not in UTF-16, whatever it claims.
     let encoding = Encoding::for_label(label.as_bytes()).map(Encoding::output_encoding);
     encoding.ok_or_else(|| Fault::Encoding(excerpt(label)).at(1))
-}
-
-/// Converts ascending byte offsets to one-based lines, in one pass over the text.
-pub(crate) struct LineCounter<'a> {
-    text: &'a [u8],
-    offset: usize,
-    line: usize,
-}
-
-impl<'a> LineCounter<'a> {
-    pub(crate) fn new(text: &'a str) -> Self {
-        Self { text: text.as_bytes(), offset: 0, line: 1 }
-    }
-
-    pub(crate) fn line(&mut self, offset: usize) -> usize {
-        let ends_line = |at: &usize| match self.text.get(*at) {
-            Some(b'\r') => self.text.get(at + 1) != Some(&b'\n'),
-            byte => byte == Some(&b'\n'),
-        };
-        self.line += (self.offset..offset.min(self.text.len())).filter(ends_line).count();
-        self.offset = self.offset.max(offset);
-        self.line
-    }
-}
-
-/// Parses decimal digits, without a sign.
-pub(crate) fn number<T: std::str::FromStr>(text: &str) -> Option<T> {
-    text.bytes().all(|byte| byte.is_ascii_digit()).then(|| text.parse().ok()).flatten()
 }
 
 /// Parses a date with the year first: `2026-03-01` or `2026/3/1`.

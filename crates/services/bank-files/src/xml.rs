@@ -1,8 +1,8 @@
 //! XML element trees: a bounded parser that keeps line numbers, and a builder for output.
 
 use crate::order::TAG_DETAILS;
-use crate::text::LineCounter;
 use crate::{Fault, Problem, excerpt};
+use kanjo_runtime::text::LineCounter;
 use kanjo_types::Hash;
 use kanjo_types::hash::digest_of;
 use quick_xml::NsReader;

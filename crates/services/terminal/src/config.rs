@@ -15,7 +15,8 @@ use kanjo_netting::commitment::PairSecret;
 use kanjo_netting::roster::Member;
 use kanjo_netting::terminal::Terminal;
 use kanjo_netting::{Party, Roster};
-use kanjo_runtime::files::Readers;
+use kanjo_runtime::files::{Readers, create_dirs, read_text};
+use kanjo_table::Unit;
 use kanjo_transport::TransportKey;
 use kanjo_types::hash::{Tag, digest};
 use kanjo_types::netting::NettingTimeouts;
@@ -23,9 +24,9 @@ use kanjo_types::signature::{KeyKind, SecretKey};
 use kanjo_types::{Access, ChainId, Hash, PublicKey, TokenId, UserId, codec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io::ErrorKind;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -244,9 +245,18 @@ impl Arrangement {
     /// # Errors
     /// [`SetupError::TimeZone`].
     pub fn today(&self) -> Result<String, SetupError> {
+        Ok(self.unit()?.time_zone.to_datetime(Timestamp::now()).date().to_string())
+    }
+
+    /// Returns the currency and the time zone of the arrangement's files.
+    ///
+    /// # Errors
+    /// [`SetupError::TimeZone`].
+    pub fn unit(&self) -> Result<Unit, SetupError> {
         let period = Period::parse(None, None, self.time_zone.as_deref());
         let unknown = |_| SetupError::TimeZone(self.time_zone.clone().unwrap_or_default());
-        Ok(Timestamp::now().to_zoned_datetime(period.map_err(unknown)?.zone).date().to_string())
+        let time_zone = period.map_err(unknown)?.zone;
+        Ok(Unit { currency: self.currency.clone(), decimals: self.decimals, time_zone })
     }
 
     /// Returns the roster context: a digest of the name, currency, ledger, token, and the banks'
@@ -394,7 +404,7 @@ pub fn create(
     bic: Option<String>,
     address: &str,
 ) -> Result<PeerInfo, SetupError> {
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io(dir))?;
+    create_dirs(dir, Readers::Owner).map_err(io(dir))?;
     must_be_private(dir, 0o700)?;
     let path = dir.join("terminal.key");
     let mut secret = Zeroizing::new([0u8; 32]);
@@ -438,13 +448,8 @@ pub fn secret(dir: &Path) -> Result<MasterSecret, SetupError> {
 /// # Errors
 /// [`SetupError`] with the file and the problem.
 pub fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<T, SetupError> {
-    let size = fs::metadata(path).map_err(io(path))?.len();
-    let wrong = |why: String| SetupError::Content { path: path.to_path_buf(), why };
-    if size > FILE_MAX {
-        return Err(wrong(format!("the file has {size} bytes, but the limit is {FILE_MAX}")));
-    }
-    let text = fs::read(path).map_err(io(path))?;
-    serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))
+    serde_json::from_str(&read_text(path, FILE_MAX).map_err(io(path))?)
+        .map_err(|error| SetupError::Content { path: path.to_path_buf(), why: error.to_string() })
 }
 
 /// Atomically replaces a file with `value` as JSON.

@@ -2,16 +2,18 @@
 //! writes obligations as CSV or `pacs.009`. The formats are in [`kanjo_bank_files`].
 
 use crate::agents;
-use crate::config::Arrangement;
+use crate::config::{Arrangement, SetupError};
 use crate::control::{Instruction, ListedObligation};
 use crate::interbank::REFERENCE_PREFIX;
 use crate::state_machine::identity;
+use jiff::civil::Date;
 use kanjo_bank_files::interbank::{self, Payment, Route};
 use kanjo_bank_files::iso20022::{Currency, MessageHeader, pacs009};
 use kanjo_bank_files::{Decimal, Fault, Problem, WriteError, excerpt};
 use kanjo_client::api::spreadsheet::{escape, to_csv};
 use kanjo_netting::obligation::ObligationError;
 use kanjo_netting::{Obligation, Party};
+use kanjo_table::Options;
 use kanjo_types::Amount;
 use std::collections::BTreeMap;
 
@@ -97,10 +99,17 @@ pub struct Import {
 }
 
 /// Reads the payments that bank `me` owes from a `pacs.008`, `pacs.009` or CSV file.
-#[must_use]
-pub fn read(bytes: &[u8], all: &Arrangement, me: Party) -> Import {
+///
+/// # Errors
+/// [`SetupError::TimeZone`]. The problems of the file are in the result.
+pub fn read(
+    bytes: &[u8],
+    options: &Options,
+    all: &Arrangement,
+    me: Party,
+) -> Result<Import, SetupError> {
     let (mut import, mut lines) = (Import::default(), BTreeMap::new());
-    for entry in interbank::read(bytes, all.decimals) {
+    for entry in interbank::read(bytes, &all.unit()?, options) {
         let line = entry.as_ref().map_or_else(|problem| problem.line, |payment| payment.line);
         let instruction = entry.map_err(|problem| problem.fault.into()).and_then(|payment| {
             let owed = obligation(&payment, all, me)?;
@@ -115,7 +124,7 @@ pub fn read(bytes: &[u8], all: &Arrangement, me: Party) -> Import {
             Err(fault) => import.problems.push(Problem { line, fault }),
         }
     }
-    import
+    Ok(import)
 }
 
 fn obligation(payment: &Payment, all: &Arrangement, me: Party) -> Result<Obligation, EntryError> {
@@ -130,10 +139,8 @@ fn obligation(payment: &Payment, all: &Arrangement, me: Party) -> Result<Obligat
     if payee == me {
         return Err(EntryError::Internal);
     }
-    if let Some(other) =
-        payment.currency.as_ref().filter(|it| !it.eq_ignore_ascii_case(&all.currency))
-    {
-        return Err(EntryError::Currency(excerpt(other), all.currency.clone()));
+    if !payment.currency.eq_ignore_ascii_case(&all.currency) {
+        return Err(EntryError::Currency(excerpt(&payment.currency), all.currency.clone()));
     }
     let units = payment.amount.units(all.decimals);
     let units = units.ok_or(EntryError::TooPrecise(payment.amount, all.decimals))?;
@@ -175,7 +182,8 @@ pub fn write_csv(listed: &[ListedObligation], all: &Arrangement) -> String {
     to_csv(header, listed.iter().map(row))
 }
 
-/// Writes the obligations that both banks have signed as a `pacs.009` message.
+/// Writes the obligations that both banks have signed as a `pacs.009` message that settles on
+/// `date`.
 ///
 /// # Errors
 /// [`WriteError`] if there are none, or the message would not be valid by its schema.
@@ -183,6 +191,7 @@ pub fn write_pacs009(
     listed: &[ListedObligation],
     all: &Arrangement,
     header: MessageHeader<'_>,
+    date: Date,
 ) -> Result<String, WriteError> {
     fn bank<'a>(name: &'a str, all: &'a Arrangement) -> pacs009::Bank<'a> {
         let card = all.banks.iter().find(|card| card.name == name);
@@ -195,5 +204,6 @@ pub fn write_pacs009(
         amount: one.amount.into(),
         reference: &one.reference,
     });
-    pacs009::write(header, Currency::new(&all.currency, all.decimals)?, &signed.collect::<Vec<_>>())
+    let currency = Currency::new(&all.currency, all.decimals)?;
+    pacs009::write(header, currency, date, &signed.collect::<Vec<_>>())
 }

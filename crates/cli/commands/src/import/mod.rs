@@ -17,6 +17,7 @@ mod writer;
 use crate::books::{books_of, signers_for};
 use check::Checker;
 use clap::Args;
+use jiff::tz::TimeZone;
 use kanjo_api::accounts::{AccountQuery, LabelView};
 use kanjo_cli_kit::args::parse_amount_or_zero;
 use kanjo_cli_kit::context::{Context, Session};
@@ -29,6 +30,7 @@ use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::SignArgs;
 use kanjo_client::Optional as _;
+use kanjo_table::Unit;
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::money::Role;
@@ -39,7 +41,7 @@ use serde_json::json;
 use source::{FileArgs, Source, is_valid, net, signed};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
-use table::Problems;
+use table::{Problems, Sample};
 use writer::Totals;
 
 /// Number of categories that one transaction defines.
@@ -51,8 +53,8 @@ const DEFINITIONS_MAX: usize = 4_096;
     kanjo import --token JPY --customers customers.csv --balances balances.csv --dry-run\n  \
     kanjo import --token JPY --customers customers.csv --balances balances.csv \\\n    \
     --control-count 120000 --control-sum 8451200300\n\n\
-    Files are CSV with a header, in UTF-8 or Shift_JIS. A positive amount is a credit, and a\n\
-    negative one a debit. Nothing is written if any row is bad. To resume, repeat the command.\n\
+    Files are CSV with a header. A positive amount is a credit, and a negative one a debit.\n\
+    Nothing is written if any row is bad. To resume, repeat the command.\n\
     The issuer and the accountant sign. A credential needs the scopes 'submit' and 'read-all';\n\
     with 'replicate', the import is faster.")]
 pub struct ImportArgs {
@@ -72,7 +74,7 @@ pub struct ImportArgs {
         allow_negative_numbers = true
     )]
     control_sum: Option<String>,
-    /// Check every row, list all that are bad, and write nothing.
+    /// Show the first rows as they are understood, list all that are bad, and write nothing.
     #[arg(long)]
     dry_run: bool,
     /// A name for a further import into the same token, with other rows.
@@ -89,6 +91,8 @@ pub struct ImportArgs {
     /// submitted, repeat the command to compare the ledger with the control totals.
     #[arg(long, value_name = "DIR")]
     draft: Option<PathBuf>,
+    #[command(flatten)]
+    csv: kanjo_table::Options,
 }
 
 /// Returns whether the token's issuer or accountant signed a transaction that both created a wallet
@@ -185,7 +189,10 @@ fn prepare(
 ) -> CliResult<Plan> {
     let token = session.token(&args.token)?;
     let books = books_of(session, token.id)?;
-    let source = Source::read(&args.files, token.decimals, problems)?;
+    let time_zone = TimeZone::posix(&books.time_zone);
+    let time_zone = time_zone.map_err(|error| CliError::new("bad_response", error))?;
+    let unit = Unit { currency: token.symbol.clone(), decimals: token.decimals, time_zone };
+    let source = Source::read(&args.files, &unit, &args.csv, problems)?;
     let sign =
         SignArgs { keys: args.keys.clone(), draft: args.draft.clone(), ..SignArgs::default() };
     let roles = [Role::Issuer, Role::Accountant];
@@ -292,14 +299,26 @@ fn counts(plan: &Plan) -> (usize, usize) {
     (new, plan.written.iter().flatten().count())
 }
 
+fn print_sample(Sample { file, header_line, columns, rows }: &Sample) {
+    say!("{}", dim(&format!("{file}, whose header is on line {header_line}, starts with:")));
+    let titles = columns.iter().map(|name| (*name, Align::Left));
+    let titles: Vec<_> = [("line", Align::Right)].into_iter().chain(titles).collect();
+    let mut table = Table::new(&titles).indented(2);
+    for row in rows {
+        table.row([row.line.to_string()].into_iter().chain(row.cells.iter().cloned()));
+    }
+    table.print();
+}
+
 fn report_check(ctx: &Context, plan: &Plan, files: Totals, problems: &mut Problems) -> CliResult {
     let problems = problems.sorted();
     let (new, written) = counts(plan);
     let json = json!({
         "ok": problems.is_empty(), "problems": problems, "files": files, "new_customers": new,
-        "written_earlier": written,
+        "written_earlier": written, "samples": plan.source.samples,
     });
     ctx.output(&json, || {
+        plan.source.samples.iter().for_each(print_sample);
         for it in &problems {
             let place = it.file.zip(it.line).map(|(file, line)| format!("{file}:{line}: "));
             say!("{}{}", place.unwrap_or_default(), it.reason);

@@ -7,6 +7,7 @@ use super::table::Problems;
 use kanjo_api::TokenView;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
 use kanjo_api::books::BooksView;
+use kanjo_api::spreadsheet::trimmed;
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::parties;
@@ -203,7 +204,19 @@ impl Plan {
         problems: &mut Problems,
     ) {
         let label = user.label.as_ref().filter(|it| it.namespace == self.sponsor);
-        let index = label.and_then(|it| self.source.names.get(it.external_id.as_ref()?)).copied();
+        let external_id = label.and_then(|it| it.external_id.as_deref());
+        let index = external_id.and_then(|it| self.source.names.get(it)).copied();
+        // Version 0.1.0 gave such ids, and a cell cannot tell them from the id without the space.
+        if let Some(padded) = external_id.filter(|it| trimmed(it) != *it)
+            && let Some(alike) = self.source.names.get(trimmed(padded))
+        {
+            let reason = format!(
+                "it could also mean the customer {padded:?}, whose user is {}; name the right \
+                 one by its wallet's id",
+                user.id
+            );
+            problems.add(self.account(*alike).0.origin, reason);
+        }
         if let Some(other) = own_keys.get(&user.id).filter(|it| Some(**it) != index) {
             let reason = format!("its public key already belongs to the user {}", user.id);
             problems.add(self.account(*other).0.origin, reason);

@@ -1,9 +1,10 @@
 //! The content of an import's files, with the checks that need no ledger.
 
-use super::table::{Columns, Origin, Problems, Row, read_rows};
+use super::table::{Origin, Problems, Reader, Row, Sample};
 use clap::Args;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_client::TransactionBuilder;
+use kanjo_table::{Column, Content, Options, Schema, Unit};
 use kanjo_types::books::{CATEGORY_PATH_BYTES_MAX, ImportedEntry, OPENING_REFERENCE};
 use kanjo_types::hash::{TAG_ITEM, digest_of};
 use kanjo_types::journal::Side;
@@ -15,6 +16,53 @@ use kanjo_types::{
 };
 use std::collections::HashMap;
 use std::path::PathBuf;
+
+const CATEGORIES: Schema = Schema {
+    columns: &[Column::new("category", Content::Text), Column::new("normal_side", Content::Text)],
+    required: &[&["category"], &["normal_side"]],
+    ignored: &[],
+};
+const CUSTOMERS: Schema = Schema {
+    columns: &[
+        Column::new("external_id", Content::Text),
+        Column::new("category", Content::Text),
+        Column::new("public_key", Content::Text),
+    ],
+    required: &[&["external_id"]],
+    ignored: &[],
+};
+const BALANCES: Schema = Schema {
+    columns: &[
+        Column::new("account", Content::Text),
+        Column::new("date", Content::Date),
+        Column::new("balance", Content::Amount),
+        Column::new("currency", Content::Text),
+    ],
+    required: &[&["account"], &["date"], &["balance"]],
+    ignored: &[],
+};
+const ENTRIES: Schema = Schema {
+    columns: &[
+        Column::new("date", Content::Date),
+        Column::new("account", Content::Text),
+        Column::new("from", Content::Text),
+        Column::new("to", Content::Text),
+        Column::new("amount", Content::Amount),
+        Column::new("debit", Content::Amount),
+        Column::new("credit", Content::Amount),
+        Column::new("currency", Content::Text),
+        Column::new("reference", Content::Text),
+        Column::new("id", Content::Text),
+    ],
+    required: &[
+        &["date"],
+        &["amount", "debit"],
+        &["amount", "credit"],
+        &["account", "from"],
+        &["account", "to"],
+    ],
+    ignored: &[],
+};
 
 /// The files of an import.
 #[derive(Debug, Args)]
@@ -29,8 +77,8 @@ pub(super) struct FileArgs {
     /// Opening balances. Columns: account, date, balance.
     #[arg(long, value_name = "FILE")]
     balances: Option<PathBuf>,
-    /// History; can be repeated. Columns: date, amount, either account or from and to, and
-    /// optionally reference and id.
+    /// History; can be repeated. Columns: date, amount (or debit and credit), account (or from
+    /// and to), and optionally reference and id.
     #[arg(long, value_name = "FILE")]
     entries: Vec<PathBuf>,
 }
@@ -103,36 +151,36 @@ pub(super) struct Source {
     pub entries: Vec<Entry>,
     /// The index of each account's name.
     pub names: HashMap<String, usize>,
+    pub samples: Vec<Sample>,
 }
 
 impl Source {
-    pub(super) fn read(files: &FileArgs, decimals: u8, problems: &mut Problems) -> CliResult<Self> {
+    pub(super) fn read(
+        files: &FileArgs,
+        unit: &Unit,
+        options: &Options,
+        problems: &mut Problems,
+    ) -> CliResult<Self> {
         let mut it = Self::default();
+        let schemas = [CATEGORIES, CUSTOMERS, BALANCES, ENTRIES];
+        let mut reader = Reader::new(&schemas, unit, options, problems)?;
         if let Some(path) = &files.categories {
             let mut seen = HashMap::new();
-            let columns = Columns { required: &["category", "normal_side"], optional: &[] };
-            read_rows(path, columns, problems, |row| it.add_category(row, &mut seen))?;
+            reader.read(path, CATEGORIES, |row| it.add_category(row, &mut seen))?;
         }
         if let Some(path) = &files.customers {
             let mut keys = HashMap::new();
-            let columns =
-                Columns { required: &["external_id"], optional: &["public_key", "category"] };
-            read_rows(path, columns, problems, |row| it.add_customer(row, &mut keys))?;
+            reader.read(path, CUSTOMERS, |row| it.add_customer(row, &mut keys))?;
         }
         if let Some(path) = &files.balances {
-            let columns = Columns { required: &["account", "date", "balance"], optional: &[] };
-            read_rows(path, columns, problems, |row| it.add_opening(row, decimals))?;
+            reader.read(path, BALANCES, |row| it.add_opening(row))?;
         }
         let mut ids = HashMap::new();
         let mut contents = HashMap::new();
         for path in &files.entries {
             let start = it.entries.len();
             let known_ids = ids.len();
-            let columns = Columns {
-                required: &["date", "amount"],
-                optional: &["account", "from", "to", "reference", "id"],
-            };
-            read_rows(path, columns, problems, |row| it.add_entry(row, decimals, &mut ids))?;
+            reader.read(path, ENTRIES, |row| it.add_entry(row, &mut ids))?;
             let added = it.entries.get(start..).unwrap_or_default();
             let digest = digest_entries(Hash::ZERO, added);
             // Rows with new ids are other entries, even if they look the same.
@@ -142,10 +190,11 @@ impl Source {
             {
                 let path = path.display();
                 let other = other.display();
-                problems.add(None, format!("{path} has the same entries as {other}"));
+                reader.problems.add(None, format!("{path} has the same entries as {other}"));
                 it.entries.truncate(start);
             }
         }
+        it.samples = reader.finish();
         it.categories.sort_by(|a, b| a.name.cmp(&b.name));
         it.entries.sort_unstable_by_key(|it| (it.account, it.entry.date, it.origin));
         Ok(it)
@@ -168,8 +217,8 @@ impl Source {
         seen: &mut HashMap<String, Origin>,
     ) -> Option<()> {
         let name = row.name("category", CATEGORY_PATH_BYTES_MAX);
-        let side =
-            [Side::Debit, Side::Credit].into_iter().find(|it| it.name() == row.cell("normal_side"));
+        let is_named = |it: &Side| it.name().eq_ignore_ascii_case(row.cell("normal_side"));
+        let side = [Side::Debit, Side::Credit].into_iter().find(is_named);
         let normal_side = side.or_else(|| row.reject("normal_side", "write debit or credit"));
         let (name, normal_side) = name.zip(normal_side)?;
         let define =
@@ -183,7 +232,7 @@ impl Source {
     }
 
     /// Returns the index of the account that a cell names, which is added if it is new.
-    fn account(&mut self, row: &mut Row<'_>, column: &str) -> Option<usize> {
+    fn account(&mut self, row: &mut Row<'_>, column: &'static str) -> Option<usize> {
         let name = row.name(column, EXTERNAL_ID_BYTES_MAX)?;
         let index = self.names.entry(name).or_insert_with_key(|name| {
             self.accounts.push(Account {
@@ -229,9 +278,9 @@ impl Source {
         Some(())
     }
 
-    fn add_opening(&mut self, row: &mut Row<'_>, decimals: u8) -> Option<()> {
+    fn add_opening(&mut self, row: &mut Row<'_>) -> Option<()> {
         let date = row.date("date");
-        let amount = row.amount("balance", decimals);
+        let amount = row.amount("balance");
         let index = self.account(row, "account")?;
         let account = self.accounts.get_mut(index)?;
         if let Some((_, first)) = account.opening {
@@ -243,16 +292,11 @@ impl Source {
         Some(())
     }
 
-    fn add_entry(
-        &mut self,
-        row: &mut Row<'_>,
-        decimals: u8,
-        ids: &mut HashMap<String, Origin>,
-    ) -> Option<()> {
+    fn add_entry(&mut self, row: &mut Row<'_>, ids: &mut HashMap<String, Origin>) -> Option<()> {
         let date = row.date("date");
         let reference = row.text("reference", REFERENCE_BYTES_MAX);
         let is_transfer = !(row.cell("from").is_empty() && row.cell("to").is_empty());
-        let amount = row.amount("amount", decimals).and_then(|amount| match amount.gain() {
+        let amount = change_of(row).and_then(|amount| match amount.gain() {
             0 if is_transfer => row.reject("amount", "that of a transfer must be above zero"),
             0 if amount.is_zero() => row.reject("amount", "it must not be zero"),
             _ => Some(amount),
@@ -309,6 +353,25 @@ impl Source {
             self.entries.push(Entry { origin, account, entry });
         }
     }
+}
+
+/// Returns an entry's `amount`, or else its `credit` less its `debit`, as a bank's export has them.
+fn change_of(row: &mut Row<'_>) -> Option<SignedAmount> {
+    if row.cell("debit").is_empty() && row.cell("credit").is_empty() {
+        return row.amount("amount");
+    }
+    if !row.cell("amount").is_empty() {
+        return row.reject("amount", "write either an amount, or a debit or credit");
+    }
+    let [debit, credit] = ["debit", "credit"].map(|column| match row.cell(column) {
+        "" => Some(SignedAmount::default()),
+        // Some banks put a minus before every debit, and others before a cancelled one.
+        _ => match row.amount(column)? {
+            amount if amount.loss() == 0 => Some(amount),
+            _ => row.reject(column, "a minus is ambiguous here; remove it, or use a signed amount"),
+        },
+    });
+    credit?.checked_sub(debit?)
 }
 
 fn check_unique<T: Eq + std::hash::Hash>(

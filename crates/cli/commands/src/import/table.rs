@@ -1,17 +1,18 @@
-//! CSV files as a spreadsheet saves them, and the list of what is wrong with their rows.
+//! The files of an import as rows, and the list of what is wrong with them.
 
-use encoding_rs::{Encoding, SHIFT_JIS, UTF_8};
-use kanjo_api::spreadsheet::{has_exponent, unescape};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_bytes;
-use kanjo_cli_kit::output::text::clipped;
-use kanjo_types::{Amount, Date, SignedAmount};
+use kanjo_table::{CellFault, Column, Content, Fault, Options, Schema, Table, Unit, excerpt};
+use kanjo_types::{Date, SignedAmount};
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
 /// Maximum size of a file. Its lines can then be counted in 32 bits.
 const FILE_BYTES_MAX: u64 = 2 << 30;
+/// Number of rows of each file that a dry run shows.
+const SAMPLE_ROWS_MAX: usize = 3;
 
 /// The place of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,126 +71,155 @@ impl Problems {
 pub(super) struct Row<'a> {
     pub origin: Origin,
     pub problems: &'a mut Problems,
-    header: &'a csv::StringRecord,
-    cells: &'a csv::StringRecord,
+    cells: &'a kanjo_table::Row<'a>,
 }
 
 impl<'a> Row<'a> {
     /// Returns a cell, which is empty if the file has no such column.
     pub(super) fn cell(&self, column: &str) -> &'a str {
-        let position = self.header.iter().position(|name| name.trim() == column);
-        position.and_then(|it| self.cells.get(it)).unwrap_or_default().trim()
+        self.cells.cell(column)
     }
 
     pub(super) fn reject<T>(&mut self, column: &str, reason: impl Display) -> Option<T> {
-        let cell = clipped(self.cell(column), 40);
-        self.problems.add(self.origin, format!("{column} {cell:?}: {reason}"));
+        let cell = excerpt(self.cell(column));
+        self.problems.add(self.origin, format!("{column} \"{cell}\": {reason}"));
         None
     }
 
+    fn record<T>(&mut self, read: Result<T, Fault>) -> Option<T> {
+        read.map_err(|fault| self.problems.add(self.origin, fault)).ok()
+    }
+
     /// Returns a text, which can be empty.
-    pub(super) fn text(&mut self, column: &str, bytes_max: usize) -> Option<String> {
-        let cell = self.cell(column);
-        let text = if cell.contains('\'') { unescape(cell) } else { cell.to_owned() };
-        if text.len() > bytes_max {
-            self.reject(column, format_args!("it has more than {bytes_max} bytes in UTF-8"))
-        } else if text.contains(char::REPLACEMENT_CHARACTER) {
-            self.reject(column, "it is neither UTF-8 nor Shift_JIS")
-        } else if text.contains(char::is_control) {
-            self.reject(column, "it has a control character")
-        } else if cell.contains('+') && has_exponent(cell) {
-            self.reject(column, "a spreadsheet has rounded this number; export it as text")
-        } else {
-            Some(text)
+    pub(super) fn text(&mut self, column: &'static str, bytes_max: usize) -> Option<String> {
+        match self.record(self.cells.text(column))?.unwrap_or_default() {
+            text if text.len() <= bytes_max => Some(text),
+            _ => self.reject(column, format_args!("it has more than {bytes_max} bytes in UTF-8")),
         }
     }
 
     /// Returns a text that must not be empty.
-    pub(super) fn name(&mut self, column: &str, bytes_max: usize) -> Option<String> {
-        if self.cell(column).is_empty() {
-            return self.reject(column, "it is missing");
-        }
-        self.text(column, bytes_max)
+    pub(super) fn name(&mut self, column: &'static str, bytes_max: usize) -> Option<String> {
+        let name = Some(self.text(column, bytes_max)?).filter(|it| !it.is_empty());
+        name.or_else(|| self.reject(column, CellFault::Missing))
     }
 
-    /// Also accepts `2026/3/1`, as a Japanese spreadsheet writes it.
-    pub(super) fn date(&mut self, column: &str) -> Option<Date> {
-        let cell = self.cell(column);
-        let date = cell.parse().or_else(|_| {
-            let parts: Vec<_> = cell.split('/').map(|part| format!("{part:0>2}")).collect();
-            parts.join("-").parse::<Date>()
-        });
-        date.map_or_else(|error| self.reject(column, error), Some)
+    pub(super) fn date(&mut self, column: &'static str) -> Option<Date> {
+        self.record(self.cells.date(column))?.or_else(|| self.reject(column, CellFault::Missing))
     }
 
-    pub(super) fn amount(&mut self, column: &str, decimals: u8) -> Option<SignedAmount> {
-        let cell = self.cell(column);
-        match Amount::parse_decimal(cell.strip_prefix('-').unwrap_or(cell), decimals) {
+    /// Returns an amount, after a check of the column `currency`.
+    pub(super) fn amount(&mut self, column: &'static str) -> Option<SignedAmount> {
+        self.record(self.cells.check_currency("currency"))?;
+        match self.record(self.cells.amount(column))? {
             // Sums of 2^32 rows then cannot overflow.
-            Ok(amount) if amount.0 >> 95 > 0 => self.reject(column, "it is too large"),
-            Ok(amount) if cell.starts_with('-') => Some(SignedAmount::from(amount).negated()),
-            Ok(amount) => Some(amount.into()),
-            Err(error) => self.reject(column, error),
+            Some(amount) if (amount.gain() | amount.loss()) >> 95 == 0 => Some(amount),
+            Some(_) => self.reject(column, CellFault::TooLarge),
+            None => self.reject(column, CellFault::Missing),
         }
     }
 }
 
-/// The columns that a file must have, and the only others that it may have.
-#[derive(Clone, Copy)]
-pub(super) struct Columns {
-    pub required: &'static [&'static str],
-    pub optional: &'static [&'static str],
+/// The first rows of a file, as they were understood.
+#[derive(Serialize)]
+pub(super) struct Sample {
+    pub file: String,
+    pub header_line: usize,
+    pub columns: Vec<&'static str>,
+    pub rows: Vec<SampleRow>,
 }
 
-/// Calls `visit` for each row of a file that has the expected columns.
-pub(super) fn read_rows(
-    path: &Path,
-    Columns { required, optional }: Columns,
-    problems: &mut Problems,
-    mut visit: impl FnMut(&mut Row<'_>) -> Option<()>,
-) -> CliResult {
-    let bytes = read_bytes(path, FILE_BYTES_MAX)?;
-    let guess: &Encoding = if str::from_utf8(&bytes).is_ok() { UTF_8 } else { SHIFT_JIS };
-    // A byte order mark overrides the guess.
-    let (text, ..) = guess.decode(&bytes);
-    let text = text.as_bytes();
-    let mut origin = Origin { file: problems.files.len() as u32, line: 1 };
-    problems.files.push(path.display().to_string());
-    let mut reader = csv::ReaderBuilder::new().flexible(true).from_reader(text);
-    let header = reader.headers().cloned().unwrap_or_default();
-    let names: Vec<&str> = header.iter().map(str::trim).collect();
-    let is_known = |name: &&str| required.contains(name) || optional.contains(name);
-    let is_single = |name: &&str| names.iter().filter(|it| *it == name).count() == 1;
-    if !required.iter().all(|it| names.contains(it))
-        || !names.iter().all(|it| is_known(it) && is_single(it))
-    {
-        let found = clipped(&names.join(","), 80);
-        let required = required.join(", ");
-        let others =
-            if optional.is_empty() { "nothing else".to_owned() } else { optional.join(", ") };
-        let expected = format!("it must name {required}, and may name {others}");
-        problems.add(origin, format!("the header is {found:?}; {expected}"));
-        return Ok(());
-    }
-    let mut cells = csv::StringRecord::new();
-    let mut counted = 0;
-    while reader.read_record(&mut cells).map_err(|it| CliError::file(path, it))? {
-        // The reader's own line is that of the line end before the row, if that is CRLF or blank.
-        let start = cells.position().map_or(counted, |it| it.byte() as usize);
-        let ends = text.iter().skip(start).take_while(|it| b"\r\n".contains(it)).count();
-        let passed = text.get(counted..start + ends).unwrap_or_default();
-        origin.line += passed.iter().filter(|it| **it == b'\n').count() as u32;
-        counted = start + ends;
-        if cells.iter().all(|cell| cell.trim().is_empty()) {
-            continue;
-        }
-        if cells.len() == header.len() {
-            visit(&mut Row { origin, problems, header: &header, cells: &cells });
-        } else {
-            let found = cells.len();
-            let expected = header.len();
-            problems.add(origin, format!("it has {found} cells, but the header has {expected}"));
+/// A row, with `?` for each cell that cannot be read.
+#[derive(Serialize)]
+pub(super) struct SampleRow {
+    pub line: usize,
+    pub cells: Vec<String>,
+}
+
+impl Sample {
+    fn of(path: &Path, table: &Table<'_>, decimals: u8) -> Self {
+        let understood = |row: kanjo_table::Row<'_>| {
+            let cell = |&Column { name, content, .. }: &Column| match content {
+                Content::Text => row.text(name),
+                Content::Amount => Ok(row.amount(name)?.map(|it| it.to_decimal(decimals))),
+                Content::Date => Ok(row.date(name)?.map(|it| it.to_string())),
+            };
+            let cells = table.columns().map(cell);
+            let cells = cells.map(|it| it.map_or("?".to_owned(), Option::unwrap_or_default));
+            SampleRow { line: row.line(), cells: cells.collect() }
+        };
+        Self {
+            file: path.display().to_string(),
+            header_line: table.header_line(),
+            columns: table.columns().map(|it| it.name).collect(),
+            rows: table.rows().take(SAMPLE_ROWS_MAX).flatten().map(understood).collect(),
         }
     }
-    Ok(())
+}
+
+/// Reads the files of one import.
+pub(super) struct Reader<'a> {
+    pub problems: &'a mut Problems,
+    unit: &'a Unit,
+    options: &'a Options,
+    samples: Vec<Sample>,
+    /// The titles that `--column` names, and that no file has had so far.
+    lacking: BTreeSet<&'a str>,
+}
+
+impl<'a> Reader<'a> {
+    /// Begins to read files that have some of these schemas.
+    pub(super) fn new(
+        schemas: &[Schema],
+        unit: &'a Unit,
+        options: &'a Options,
+        problems: &'a mut Problems,
+    ) -> CliResult<Self> {
+        options.check_names(schemas).map_err(CliError::usage)?;
+        let lacking = options.columns.iter().map(|it| it.text.as_str()).collect();
+        Ok(Self { problems, unit, options, samples: Vec::new(), lacking })
+    }
+
+    /// Calls `visit` for each row of a file.
+    pub(super) fn read(
+        &mut self,
+        path: &Path,
+        schema: Schema,
+        mut visit: impl FnMut(&mut Row<'_>) -> Option<()>,
+    ) -> CliResult {
+        let bytes = read_bytes(path, FILE_BYTES_MAX)?;
+        let file = self.problems.files.len() as u32;
+        self.problems.files.push(path.display().to_string());
+        let origin = |line: usize| Origin { file, line: line as u32 };
+        let read = kanjo_table::decode(&bytes, self.options.encoding()).and_then(|text| {
+            let table = Table::open(&text, schema, self.unit, self.options)?;
+            self.lacking.retain(|title| table.lacking_titles().any(|it| it == *title));
+            self.samples.push(Sample::of(path, &table, self.unit.decimals));
+            for row in table.rows() {
+                let problems = &mut *self.problems;
+                match row {
+                    Ok(cells) => {
+                        visit(&mut Row { origin: origin(cells.line()), problems, cells: &cells });
+                    }
+                    Err(problem) => problems.add(origin(problem.line), problem.fault),
+                }
+            }
+            Ok(())
+        });
+        if let Err(problem) = read {
+            self.problems.add(origin(problem.line), problem.fault);
+        }
+        Ok(())
+    }
+
+    /// Returns the first rows of each file.
+    pub(super) fn finish(self) -> Vec<Sample> {
+        // A file that could not be opened may have them.
+        if self.samples.len() == self.problems.files.len() {
+            for title in self.lacking {
+                self.problems.add(None, Fault::UnusedTitle(excerpt(title)));
+            }
+        }
+        self.samples
+    }
 }

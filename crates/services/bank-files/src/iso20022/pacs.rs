@@ -110,7 +110,7 @@ impl<'a> Group<'a> {
     ) -> Result<(), Problem> {
         let Some(total) = self.header.find(TOTAL)? else { return Ok(()) };
         let (_, stated) = read_money(total)?;
-        match payments.filter_map(|it| it.currency.clone()).find(|it| *it != stated) {
+        match payments.map(|it| it.currency.clone()).find(|it| *it != stated) {
             Some(other) => Err(Fault::Contradiction("currency", stated, other).at(total.line)),
             None => Ok(()),
         }
@@ -130,7 +130,7 @@ impl<'a> Group<'a> {
             line,
             route: Route::Agents(Box::new(self.agents(transaction)?)),
             amount,
-            currency: Some(currency),
+            currency,
             reference: self.reference(transaction, place)?,
             date: date.or(self.date),
         })
@@ -148,6 +148,7 @@ impl<'a> Group<'a> {
                 // An export continues a long reference in its remittance information.
                 let is_cut = |line: &str| {
                     line.chars().take(ID_CHARS_MAX).collect::<String>().trim_end() == id
+                        || super::pacs009::transaction_id(line) == id
                 };
                 let lines = transaction.all("RmtInf").flat_map(|it| it.all("Ustrd"));
                 let whole = lines.filter_map(|line| line.text().ok()).find(|line| {

@@ -4,7 +4,13 @@ use super::{Currency, ID_CHARS_MAX, MessageHeader, NOT_PROVIDED, REMITTANCE_CHAR
 use super::{is_bic, is_printable, write_id};
 use crate::WriteError;
 use crate::interbank::is_uetr;
+use crate::order::TAG_DETAILS;
 use crate::xml::Markup;
+use jiff::civil::Date;
+use kanjo_types::hash::digest_of;
+
+/// Number of hexadecimal digits of the digest in a [`transaction_id`].
+const DIGEST_DIGITS: usize = 16;
 
 /// A bank, by the codes that it has. A valid BIC is preferred.
 #[derive(Debug, Clone, Copy)]
@@ -26,25 +32,39 @@ pub struct Transfer<'a> {
     pub payee: Bank<'a>,
     /// The amount in smallest units.
     pub amount: u128,
-    /// The reference. A version 4 UUID becomes the UETR, and other text the end-to-end id; if that
-    /// truncates it, the remittance information has its first 140 characters.
+    /// The reference. A version 4 UUID becomes the UETR, and other text the transaction id and
+    /// the end-to-end id. If those truncate it, the remittance information has its first 140
+    /// characters.
     pub reference: &'a str,
 }
 
-/// Writes one message with all transfers.
+/// Returns the `TxId` of a reference. One that is too long ends with a digest of the whole, so that
+/// two which start alike stay two payments.
+pub(super) fn transaction_id(reference: &str) -> String {
+    if (1..=ID_CHARS_MAX).contains(&reference.chars().count()) {
+        return reference.to_owned();
+    }
+    let start = reference.chars().take(ID_CHARS_MAX - DIGEST_DIGITS - 1);
+    let digest = digest_of(TAG_DETAILS, &reference).to_string();
+    start.chain(['-']).chain(digest.chars().take(DIGEST_DIGITS)).collect()
+}
+
+/// Writes one message with all transfers, which settle on `date`.
 ///
 /// # Errors
 /// [`WriteError`] if there is no transfer, or the schema cannot hold an amount or a bank's code.
 pub fn write(
     header: MessageHeader<'_>,
     currency: Currency<'_>,
+    date: Date,
     transfers: &[Transfer<'_>],
 ) -> Result<String, WriteError> {
     if transfers.is_empty() {
         return Err(WriteError::Empty);
     }
     let count = Markup::value("NbOfTxs", transfers.len());
-    let group = [header.markup()?, count, Markup::value("SttlmInf/SttlmMtd", "CLRG")];
+    let date = Markup::value("IntrBkSttlmDt", date);
+    let group = [header.markup()?, count, date, Markup::value("SttlmInf/SttlmMtd", "CLRG")];
     let transfers = transfers.iter().map(|transfer| transfer.markup(currency));
     let parts = [Markup::nest("GrpHdr", group), transfers.collect::<Result<_, _>>()?];
     Ok(Markup::nest("FICdtTrf", parts).document("pacs.009.001.08"))
@@ -60,7 +80,10 @@ impl Transfer<'_> {
         let id = if has_uetr || reference.is_empty() { NOT_PROVIDED } else { &reference };
         let ids = [
             Markup::text("EndToEndId", id, ID_CHARS_MAX),
-            if has_uetr { Markup::value("UETR", uetr) } else { Markup::default() },
+            match has_uetr {
+                true => Markup::value("UETR", uetr),
+                false => Markup::value("TxId", transaction_id(&reference)),
+            },
         ];
         let remittance = if id.chars().count() > ID_CHARS_MAX { id } else { "" };
         let parts = [

@@ -9,6 +9,7 @@ use crate::order::{Batch, Party, References, Transfer};
 use crate::xml::{self, Element, Markup};
 use crate::{Decimal, Fault, PAYMENTS_MAX, Problem, WriteError, excerpt, text};
 use jiff::civil::Date;
+use kanjo_runtime::text::UTF_8;
 use std::collections::BTreeSet;
 
 const TYPES: MessageTypes =
@@ -47,7 +48,7 @@ pub struct Initiation {
 /// A [`Problem`] for each faulty batch or transfer, or one for the message, such as a count or
 /// control sum that does not match.
 pub fn read(bytes: &[u8]) -> Result<Initiation, Vec<Problem>> {
-    let file = xml::parse(&text::decode(bytes)?)?;
+    let file = xml::parse(&text::decode(bytes, UTF_8)?)?;
     let messages = messages(&file, &TYPES)?;
     let [message] = messages.as_slice() else {
         let line = messages.get(1).map_or(1, |it| it.body.line);
@@ -144,12 +145,18 @@ fn party(parent: &Element, role: &str) -> Result<Party, Problem> {
         }
         (own, stated) => own.or(stated),
     };
+    // On paper, an IBAN is in groups of four.
+    let iban: Option<String> =
+        account.first_text(&["Id/IBAN"])?.map(|it| it.split_whitespace().collect());
     Ok(Party {
         name: parent.first_text(&[&format!("{role}/Nm")])?.unwrap_or_default(),
         bank,
         branch,
         account_type: account.first_text(&["Tp/Prtry", "Tp/Cd"])?,
-        account: account.require_text(&["Id/IBAN", "Id/Othr/Id"])?,
+        account: match iban {
+            Some(iban) => iban.to_ascii_uppercase(),
+            None => account.require_text(&["Id/IBAN", "Id/Othr/Id"])?,
+        },
     })
 }
 

@@ -150,13 +150,13 @@ fn nearest_date(text: &str, today: Date) -> Option<Date> {
     Date::new(today.year() + years, month, day).ok()
 }
 
-/// Takes the next record, and any line breaks after it.
+/// Takes the next record, and any line breaks and blank lines after it.
 fn next_record<'a>(rest: &mut &'a [u8], number: usize) -> Result<Record<'a>, Problem> {
     let split = rest.split_at_checked(RECORD_BYTES);
     let (record, after) =
         split.filter(|(it, _)| !it.contains(&b'\n')).ok_or_else(|| malformed(number))?;
-    let breaks = after.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
-    *rest = after.split_at(breaks).1;
+    // A record starts with its type, so no white space before that belongs to one.
+    *rest = after.trim_ascii_start();
     Ok(Record { rest: record, number })
 }
 
@@ -235,7 +235,10 @@ fn batches(
                 }
                 batches.extend(open.take().map(|(batch, _)| batch));
             }
-            ("9", None) if rest.is_empty() && !batches.is_empty() => return Ok(batches),
+            ("9", None) if !batches.is_empty() => {
+                let is_end = rest.iter().all(|it| it.is_ascii_whitespace() || *it == END_OF_FILE);
+                return if is_end { Ok(batches) } else { Err(Fault::AfterEnd.at(number + 1)) };
+            }
             (kind, _) => {
                 let expected = "in the order header (1), data (2), trailer (8), end (9)";
                 return Err(Fault::value("the record type", kind, expected).at(number));

@@ -2,9 +2,11 @@
 
 use crate::schema::{HEADER, assert_valid};
 use jiff::civil::date;
+use jiff::tz::TimeZone;
 use kanjo_bank_files::iso20022::pain::{self, Status};
 use kanjo_bank_files::order::{Batch, Purpose};
 use kanjo_bank_files::{Decimal, Problem, zengin};
+use kanjo_table::Unit;
 
 const PAIN_001: &str = include_str!("../cases/pain.001.xml");
 const BULK_TRANSFER: &[u8] = include_bytes!("../cases/bulk-transfer.txt");
@@ -19,6 +21,8 @@ fn a_bulk_transfer_is_read_with_any_line_breaks_and_end_of_file_mark() {
         &unbroken,
         &[BULK_TRANSFER, b"\x1a"].concat(),
         &[&unbroken[..], b"\x1a\r\n"].concat(),
+        &[BULK_TRANSFER, b"  \r\n\x1a \r\n"].concat(),
+        text.replace("\r\n", "\r\n \r\n").as_bytes(),
         text.replace('\r', "").as_bytes(),
         format!("\u{feff}{text}").as_bytes(),
     ] {
@@ -34,6 +38,24 @@ fn a_bulk_transfer_is_read_with_any_line_breaks_and_end_of_file_mark() {
         assert_eq!(payee.bank.as_ref().and_then(|it| it.member_id.as_deref()), Some("0005"));
         assert_eq!((payee.branch.as_deref(), batch.transfers[1].line), (Some("123"), 3));
     }
+}
+
+#[test]
+fn a_record_after_the_end_record_is_named() {
+    let problems = zengin::transfer::read(&BULK_TRANSFER.repeat(2), date(2026, 12, 28));
+    let problem = problems.unwrap_err().remove(0).to_string();
+    assert!(problem.starts_with("line 6: it comes after the end record"), "{problem}");
+}
+
+#[test]
+fn an_iban_in_groups_of_four_is_the_same_account() {
+    let account = |text: &str| {
+        let message = pain::read(text.as_bytes()).expect("valid");
+        let mut accounts = message.batches.iter().flat_map(|it| &it.transfers);
+        accounts.find(|it| it.creditor.account.starts_with("DE")).map(|it| it.creditor.clone())
+    };
+    let grouped = PAIN_001.replace("DE89370400440532013000", "de89 3704 0044 0532 0130 00");
+    assert_eq!(account(&grouped).expect("an IBAN"), account(PAIN_001).expect("an IBAN"));
 }
 
 #[test]
@@ -193,7 +215,10 @@ fn a_status_report_is_valid_and_names_each_transfer() {
 #[test]
 fn a_file_of_empty_elements_or_cells_is_refused_before_it_is_expanded() {
     let first_problem = |text: String| {
-        kanjo_bank_files::interbank::read(text.as_bytes(), 2).remove(0).unwrap_err().to_string()
+        let unit = Unit { currency: "USD".into(), decimals: 2, time_zone: TimeZone::UTC };
+        let mut read =
+            kanjo_bank_files::interbank::read(text.as_bytes(), &unit, &Default::default());
+        read.remove(0).unwrap_err().to_string()
     };
     let elements = first_problem(format!("<Document>{}</Document>", "<a/>".repeat(20_000)));
     assert!(elements.contains("elements"), "{elements}");

@@ -24,9 +24,13 @@ fn case(name: &str) -> Vec<u8> {
     std::fs::read(format!("{}/tests/cases/{name}", env!("CARGO_MANIFEST_DIR"))).expect("a case")
 }
 
+fn import(bytes: &[u8], all: &Arrangement) -> files::Import {
+    files::read(bytes, &Default::default(), all, Party(0)).expect("a time zone")
+}
+
 /// Returns the problems of a file or, if it has none, its payments.
 fn outcome(bytes: impl AsRef<[u8]>, all: &Arrangement) -> String {
-    let import = files::read(bytes.as_ref(), all, Party(0));
+    let import = self::import(bytes.as_ref(), all);
     let payment =
         |(_, one): &(_, Instruction)| format!("{} {} {}", one.to, one.amount, one.reference);
     let lines: Vec<String> = match import.problems.is_empty() {
@@ -97,10 +101,10 @@ fn the_cases_are_booked_or_refused() {
         ("v02-bic.xml", "Botan 1500 X8"),
         ("member-id.xml", "Botan 1500 X13"),
         ("branch.xml", "Botan 1500 X14"),
-        ("currency.csv", "!line 2: it is in USD; this arrangement nets JPY"),
+        ("currency.csv", "!it is in USD, but must be in JPY"),
         ("blank-rows.csv", "Botan 1500 c8"),
         ("thousands.csv", "Botan 1500 c4"),
-        ("sjis.csv", "Botan 1500 ｾｲｷｭｳ3"),
+        ("sjis.csv", "!--encoding shift_jis"),
         ("formula.csv", "Botan 1 =1+1"),
     ] {
         check(case(name), &all, expected);
@@ -218,7 +222,8 @@ fn messages_are_read_in_any_wrapping_and_checked() {
         (format!("<!DOCTYPE a [<!ENTITY e SYSTEM \"file:///x\">]>{plain}"), "!DOCTYPE"),
         (with(">E<", ">&e;<"), "!the entity &e; is unknown"),
         ("<a>".repeat(100_000), "!more than 64 levels"),
-        (String::new(), "!there are no payments"),
+        (String::new(), "!the file is empty"),
+        ("to,amount,reference".to_owned(), "!there are no payments"),
     ] {
         check(file, &all, expected);
     }
@@ -226,7 +231,7 @@ fn messages_are_read_in_any_wrapping_and_checked() {
         format!("\u{feff}{plain}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     check(utf16, &all, taken);
     check(vec![b' '; kanjo_bank_files::FILE_BYTES_MAX + 1], &all, "!bytes: split it");
-    let dated = files::read(message(&date(27), &route).as_bytes(), &all, Party(0));
+    let dated = import(message(&date(27), &route).as_bytes(), &all);
     assert_eq!(dated.instructions[0].1.date.as_deref(), Some("2026-02-27"));
 }
 
@@ -240,16 +245,18 @@ fn spreadsheets_are_read_unless_they_are_ambiguous() {
         ("from,to,amount,reference\nCha,Botan,1,r\n", "!owed by Cha"),
         ("to,amount,reference\nBotan,1,500,r\n", "!do not match the header"),
         ("to,reference,amount,\nBotan,r,1,500\n", "!do not match the header"),
-        ("to,reference,amount,note\nBotan,r,1,500\n", "!is '1,500', but must be in quotes"),
+        ("to,reference,amount,note\nBotan,r,1,500\n", "!1,500 could be one amount"),
         ("to,reference,amount,note\nBotan,r,1500,123\n", taken),
         ("to,amount,reference\nBotan,1.000,r\n", "!ambiguous"),
         ("to;amount;reference\nBotan;1,000;r\n", "!ambiguous"),
-        ("to,amount,reference\nBotan,\"15,00\",r\n", "!positive number"),
-        ("to,amount,reference\nBotan,1.5E+03,r\n", "!positive number"),
+        ("to,amount,reference\nBotan,\"15,00\",r\n", "!ambiguous"),
+        ("to,amount,reference\nBotan,-15,r\n", "!positive number"),
+        ("to,amount,reference\nBotan,1.5E+03,r\n", "!has rounded"),
+        ("to,amount,reference,note\nBotan,2,400.00,BILL-31\n", "!could be one amount"),
         ("to,amount,reference\nBotan,$15,r\n", "!it is in USD"),
-        ("to,amount,reference,cur\nBotan,15,r,USD\n", "!the column 'cur' is unknown"),
+        ("to,amount,reference,cur\nBotan,15,r,USD\n", "!unknown columns: 'cur'"),
         ("to,amount,amount,reference\nBotan,1,2,r\n", "!more than once"),
-        ("to,amount,reference,date\nBotan,15,r,01/02/2027\n", "!YYYY-MM-DD"),
+        ("to,amount,reference,date\nBotan,15,r,01/02/2027\n", "!--date-order"),
         ("to,amount,reference,note\nBotan,1,r,\"a\nCha,2,s,\n", "!a quote is not closed"),
         ("to,amount\nBotan,1\n", "!no column reference"),
         ("to,amount,reference\nBotan,1, \n", "!no reference"),
@@ -257,7 +264,7 @@ fn spreadsheets_are_read_unless_they_are_ambiguous() {
         check(file, &all, expected);
     }
     let several = "to,amount,reference\r\n\r\nDango,1,a\r\nBotan,1,b\r\n,,\r\nCha,x,c\r\n";
-    let problems = files::read(several.as_bytes(), &all, Party(0)).problems;
+    let problems = import(several.as_bytes(), &all).problems;
     assert_eq!(problems.iter().map(|problem| problem.line).collect::<Vec<_>>(), [3, 6]);
 }
 
@@ -265,7 +272,7 @@ fn spreadsheets_are_read_unless_they_are_ambiguous() {
 async fn identity_and_dates_hold_across_files_and_restarts() {
     let banks = yen_banks();
     let read = |bytes: &[u8]| -> Vec<Instruction> {
-        files::read(bytes, &banks.all, Party(0)).instructions.into_iter().map(|it| it.1).collect()
+        import(bytes, &banks.all).instructions.into_iter().map(|it| it.1).collect()
     };
     let text = |name| String::from_utf8(case(name)).expect("text");
     let future = text("future.xml").replace("2027", "2127");
@@ -328,8 +335,9 @@ fn csv_exports_escape_formulas_and_keep_their_identity() {
 fn pacs009_exports_fit_the_schema_or_are_refused() {
     let mut all = Arrangement { decimals: 6, ..yen_banks().all };
     let header = MessageHeader { id: "id", created: jiff::Timestamp::UNIX_EPOCH };
+    let date = jiff::civil::date(2026, 3, 2);
     let refusal = |one, all: &Arrangement| {
-        files::write_pacs009(&[one], all, header).expect_err("invalid").to_string()
+        files::write_pacs009(&[one], all, header, date).expect_err("invalid").to_string()
     };
     let unsigned = ListedObligation { signed: false, ..listed(10, "mine") };
     assert!(refusal(unsigned.clone(), &all).contains("nothing to write"));
@@ -341,8 +349,16 @@ fn pacs009_exports_fit_the_schema_or_are_refused() {
     all.banks[1].bic = None;
     let long = "é".repeat(36);
     let owed = [listed(1_500_000, "R&D <1>"), listed(10, UETR), listed(20, &long), unsigned];
-    let text = files::write_pacs009(&owed, &all, header).expect("valid");
+    let text = files::write_pacs009(&owed, &all, header, date).expect("valid");
     assert!(text.contains(">1.5<") && text.contains(&format!("<Ustrd>{long}</Ustrd>")), "{text}");
+    assert!(
+        text.contains("<IntrBkSttlmDt>2026-03-02<") && text.contains("<TxId>R&amp;D"),
+        "{text}"
+    );
+    let alike = [listed(10, &format!("{long}1")), listed(10, &format!("{long}2"))];
+    let ids = files::write_pacs009(&alike, &all, header, date).expect("valid");
+    let ids: Vec<_> = ids.split("TxId>").skip(1).step_by(2).collect();
+    assert!(ids.len() == 2 && ids[0] != ids[1], "{ids:?}");
     check(text, &all, &format!("Botan 1500000 R&D <1>\nBotan 10 {UETR}\nBotan 20 {long}"));
     all.banks[1].member_ids.clear();
     assert!(refusal(listed(10, "r"), &all).contains("the bank Botan"));
