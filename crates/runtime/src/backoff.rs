@@ -8,7 +8,7 @@
 //! - The delays never run out: the caller decides when to give up.
 
 use backon::{BackoffBuilder as _, ExponentialBuilder};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// Bounds the work of [`Backoff::delay`]. A millisecond that doubles this often exceeds 30 years.
 const DOUBLINGS_MAX: u32 = 40;
@@ -62,6 +62,13 @@ pub fn jitter(delay: Duration) -> Duration {
     // Without randomness the delay is the minimum, which is harmless.
     let _ = getrandom::fill(&mut byte);
     delay / 2 + delay * u32::from(byte[0]) / 512
+}
+
+/// Returns the wait that the value of a `Retry-After` header asks for: seconds, or until a date.
+#[must_use]
+pub fn retry_after(text: &str, now: SystemTime) -> Option<Duration> {
+    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
+    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }
 
 /// Returns the time that `bytes` take on the slowest link that counts as working, 32 KiB/s. Add it

@@ -1,5 +1,5 @@
 //! Test support shared by several crates: the workspace's binaries, free ports, copies of
-//! directories, libfaketime, a PostgreSQL server and a TPM simulator.
+//! directories, libfaketime, a PostgreSQL server, a TPM simulator and a stand-in HTTP service.
 //!
 //! # Invariants
 //! - Everything listens on loopback and ends with the test.
@@ -8,6 +8,7 @@
 pub mod binaries;
 pub mod faketime;
 mod files;
+pub mod http;
 pub mod netns;
 pub mod postgres;
 pub mod softhsm;

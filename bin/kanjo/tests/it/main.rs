@@ -36,6 +36,7 @@ mod payments;
 mod provision;
 mod recovery;
 mod recovery_runbooks;
+mod s3;
 mod seal;
 mod security;
 mod settings;

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const REGISTER: &str = "user create alice --key alice --with-wallet --sponsor operator";
 
 /// A working directory with backup keys in `keys/`.
-struct Site {
+pub struct Site {
     dir: tempfile::TempDir,
     harness: Harness,
-    env: Vec<(&'static str, String)>,
+    pub env: Vec<(&'static str, String)>,
 }
 
 impl Site {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let site = Self { harness: Harness::new(dir.path()), dir, env: Vec::new() };
         site.ok("backup keygen keys");
@@ -39,21 +39,21 @@ impl Site {
         serde_json::from_slice(&output.stdout).unwrap()
     }
 
-    fn ok(&self, line: &str) -> Value {
+    pub fn ok(&self, line: &str) -> Value {
         self.run(line, true)
     }
 
-    fn fails(&self, line: &str, reason: &str) {
+    pub fn fails(&self, line: &str, reason: &str) {
         let output = self.run(line, false).to_string();
         assert!(output.contains(reason), "{line}: {output}");
     }
 
-    fn shell(&self, script: &str) {
+    pub fn shell(&self, script: &str) {
         let status = Command::new("sh").args(["-ec", script]).current_dir(&self.dir).status();
         assert!(status.unwrap().success(), "{script}");
     }
 
-    fn start(&mut self, options: &str) -> RunningProcess {
+    pub fn start(&mut self, options: &str) -> RunningProcess {
         let node = RunningProcess::start(self.command(&node_line(options)));
         self.harness.apis = vec![node.announcement["api"].as_str().unwrap().to_owned()];
         node
@@ -136,7 +136,7 @@ fn kill(member: &mut Member) {
     member.kill(Component::Sentinel);
 }
 
-fn node_line(options: &str) -> String {
+pub fn node_line(options: &str) -> String {
     format!("node --listen 127.0.0.1:0 --stop-with-stdin --segment-bytes 16384 {options}")
 }
 

@@ -210,6 +210,14 @@ impl ContinuousArgs {
             Err(error @ (Error::Behind(_) | Error::Repository(BackupError::Diverged(_)))) => {
                 return Err(backup_error(error));
             }
+            // An old disk that started now would sign a second history.
+            Err(error @ (Error::Timeout(_) | Error::Repository(BackupError::Storage(_)))) => {
+                let message = format!("cannot compare the node with its backup: {error}");
+                return Err(CliError::new("backup", message).hint(
+                    "start again when the target answers; or, if this disk is sure to be the \
+                     current one, start without backup-to meanwhile",
+                ));
+            }
             Err(error) => {
                 note(&format!("warning: cannot compare the node with its backup: {error}"))
             }
@@ -245,6 +253,10 @@ pub(crate) fn repository_error(error: BackupError) -> CliError {
     let code = match error {
         BackupError::Damaged { damage: Damage::Version(_), .. } => {
             return CliError::unsupported_format(error);
+        }
+        BackupError::Storage(_) => {
+            let hint = "remove the cause, and repeat the command: what is done is kept";
+            return CliError::new("backup", error).hint(hint);
         }
         BackupError::WrongKey | BackupError::InvalidKey => "wrong_key",
         BackupError::WrongLedger { .. } => "wrong_chain",

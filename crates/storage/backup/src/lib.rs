@@ -28,6 +28,7 @@ mod error;
 mod escrow;
 mod format;
 mod key;
+mod listing;
 mod reader;
 mod retention;
 mod s3;

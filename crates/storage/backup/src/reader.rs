@@ -84,7 +84,7 @@ impl Backup {
         let store = Store::open(target, false)?;
         match store.get(LEDGER) {
             Err(BackupError::Damaged { damage: Damage::Missing, .. })
-                if store.numbers(BLOCKS, 0)?.is_empty() =>
+                if store.first(BLOCKS, 0)?.is_none() =>
             {
                 Err(BackupError::NoBackup(target.to_string()))
             }
@@ -126,19 +126,38 @@ impl Backup {
         Ok(records)
     }
 
-    /// Returns the first height and the tip of the last segment that starts at `from` or later.
-    pub(crate) fn last_segment(&self, from: u64) -> Result<Option<(u64, Tip)>, BackupError> {
-        let Some(first) = self.store.numbers(BLOCKS, from)?.pop() else { return Ok(None) };
+    /// Returns the first height and the tip of the last segment, which may start near `hint`.
+    pub(crate) fn last_segment(&self, hint: u64) -> Result<Option<(u64, Tip)>, BackupError> {
+        let Some(first) = self.store.last(BLOCKS, hint, u64::MAX)? else { return Ok(None) };
         Ok(self.segment(first)?.last().map(|record| (first, record.tip)))
     }
 
-    /// Returns the block at `height`, unless the backup starts later. Only the segments from `from`
-    /// on are listed.
-    pub(crate) fn block(&self, height: u64, from: u64) -> Result<Option<Tip>, BackupError> {
-        let first = self.store.numbers(BLOCKS, from)?.into_iter().rfind(|first| *first <= height);
+    /// Returns the block at `height`, unless the backup starts later.
+    ///
+    /// # Errors
+    /// Fails if its segment is unreadable, or the backup lacks that block.
+    pub fn block(&self, height: u64) -> Result<Option<Tip>, BackupError> {
+        let first = self.store.last(BLOCKS, height, height)?;
         let Some(records) = first.map(|it| self.segment(it)).transpose()? else { return Ok(None) };
         let tip = records.iter().map(|record| record.tip).find(|tip| tip.height == height);
         tip.ok_or(BackupError::MissingBlocks(height)).map(Some)
+    }
+
+    /// Returns the first height of the first segment that starts at `height` or later. It takes one
+    /// request, and reads no object.
+    ///
+    /// # Errors
+    /// Fails if the target cannot be listed.
+    pub fn segment_from(&self, height: u64) -> Result<Option<u64>, BackupError> {
+        self.store.first(BLOCKS, height)
+    }
+
+    /// Works like [`Self::tip`], with less effort if the newest block is near `height`.
+    ///
+    /// # Errors
+    /// Fails if the last segment is unreadable.
+    pub fn tip_near(&self, height: u64) -> Result<Option<Tip>, BackupError> {
+        Ok(self.last_segment(height)?.map(|(_, tip)| tip))
     }
 
     /// Returns the newest block, without checking the earlier ones.
@@ -146,11 +165,11 @@ impl Backup {
     /// # Errors
     /// Fails if the last segment is unreadable.
     pub fn tip(&self) -> Result<Option<Tip>, BackupError> {
-        Ok(self.last_segment(0)?.map(|(_, tip)| tip))
+        self.tip_near(0)
     }
 
-    /// Passes the blocks to `visit` in order, from the [first](Self::first_height) until it returns
-    /// `false`.
+    /// Passes the blocks to `visit` in order, from `first_height` until it returns `false`. That
+    /// is the [first](Self::first_height) of the backup, or a later one.
     ///
     /// # Errors
     /// Fails if `visit` does, or at the first block that is damaged, missing or from another
@@ -164,11 +183,17 @@ impl Backup {
         let nodes = self.nodes()?.into_iter().flatten();
         let expected = nodes.map(|node| node.next_height()).max().unwrap_or(0).max(1);
         let (mut next, mut parent) = (first_height, (first_height == 0).then_some(Hash::ZERO));
-        for first in self.store.numbers(BLOCKS, first_height)? {
+        let start = match self.segment_from(first_height)? {
+            Some(first) if first == first_height => first,
+            _ => self.store.last(BLOCKS, first_height, first_height)?.unwrap_or(first_height),
+        };
+        for first in self.store.numbers(BLOCKS, start) {
+            let first = first?;
             if first > next {
                 return Err(BackupError::MissingBlocks(next).into());
             }
-            for record in self.segment(first)? {
+            let is_earlier = |record: &Record| first == start && record.tip.height < first_height;
+            for record in self.segment(first)?.into_iter().skip_while(is_earlier) {
                 if record.tip.height != next || parent.is_some_and(|it| it != record.parent) {
                     let damage = Damage::OtherHistory(record.tip.height);
                     return Err(damage.of(&numbered(BLOCKS, first)).into());
@@ -191,9 +216,17 @@ impl Backup {
         &self,
         time_ms: u64,
     ) -> Result<impl Iterator<Item = Result<Record, BackupError>>, BackupError> {
-        let mut segments = self.store.numbers(BLOCKS, 0)?;
-        let is_earlier = |first: &u64| self.segment_time_ms(*first).is_ok_and(|it| it < time_ms);
-        segments.drain(..segments.partition_point(is_earlier).saturating_sub(1));
+        let is_earlier = |first: u64| self.segment_time_ms(first).is_ok_and(|it| it < time_ms);
+        // The time is recent, so the search goes back from the end, by steps that double.
+        let (mut start, mut step) = (self.store.last(BLOCKS, 0, u64::MAX)?, 1_u64);
+        while let Some(first) = start.filter(|it| !is_earlier(*it)) {
+            let below = first.checked_sub(step);
+            start = below.map(|it| self.store.last(BLOCKS, it, it)).transpose()?.flatten();
+            step = step.saturating_mul(2);
+        }
+        let segments = self.store.numbers(BLOCKS, start.unwrap_or(0));
+        let mut segments = segments.collect::<Result<Vec<_>, _>>()?;
+        segments.drain(..segments.partition_point(|it| is_earlier(*it)).saturating_sub(1));
         let is_wanted = move |record: &Record| record.tip.time_ms >= time_ms;
         Ok(segments.into_iter().flat_map(move |first| match self.segment(first) {
             Ok(records) => records.into_iter().filter(is_wanted).map(Ok).collect(),
@@ -209,7 +242,7 @@ impl Backup {
     pub fn nodes(&self) -> Result<Vec<Result<NodeBackup, BackupError>>, BackupError> {
         let mut nodes = Vec::new();
         for id in self.store.directories(NODES)? {
-            if let Some(sequence) = self.store.numbers(&manifests_dir(&id), 0)?.pop() {
+            if let Some(sequence) = self.store.last(&manifests_dir(&id), 0, u64::MAX)? {
                 nodes.push(self.node(id, sequence));
             }
         }

@@ -35,9 +35,9 @@ impl Backup {
     /// # Errors
     /// Fails if the target cannot be listed.
     pub fn first_height(&self) -> Result<u64, BackupError> {
-        let Some(&first @ 1..) = self.store.numbers(BLOCKS, 0)?.first() else { return Ok(0) };
+        let Some(first @ 1..) = self.store.first(BLOCKS, 0)? else { return Ok(0) };
         // Without a base for these blocks, reading reports the earlier ones as missing.
-        let bases = self.store.numbers(BASES, 0)?;
+        let bases = self.store.numbers(BASES, 0).collect::<Result<Vec<_>, _>>()?;
         Ok(bases.iter().find(|base| **base >= first).or(bases.last()).copied().unwrap_or(0))
     }
 
@@ -120,8 +120,9 @@ impl Backup {
     /// Fails if the target does, for example without the permission to delete.
     pub fn delete_below(&self, height: u64) -> Result<(), BackupError> {
         let delete = |dir: &str, below: u64| {
-            let mut old = self.store.numbers(dir, 0)?.into_iter().filter(|it| *it < below);
-            old.try_for_each(|number| self.store.delete(&numbered(dir, number)))
+            let is_old = |it: &Result<u64, _>| !it.as_ref().is_ok_and(|it| *it >= below);
+            let mut old = self.store.numbers(dir, 0).take_while(is_old);
+            old.try_for_each(|number| self.store.delete(&numbered(dir, number?)))
         };
         delete(BLOCKS, height)?;
         delete(BASES, height)?;
@@ -160,7 +161,7 @@ impl Writer {
     /// Fails if a manifest is unreadable, or the target fails.
     pub fn purge_files(&self, prefix: &str, before_ms: u64) -> Result<(), BackupError> {
         let (store, marks) = (&self.backup.store, purged_dir(&self.node.id()));
-        let earlier = store.numbers(&marks, 0)?;
+        let earlier = store.numbers(&marks, 0).collect::<Result<Vec<_>, _>>()?;
         let mut next = None;
         self.delete_replaced(prefix, earlier.last().copied().unwrap_or(0), before_ms, |old| {
             next = Some(old + 1);
@@ -193,20 +194,24 @@ impl Writer {
             let wanted = entries.iter().filter(|it| it.path.starts_with(prefix));
             wanted.flat_map(|it| &it.chunks).copied().collect()
         };
-        let sequences = store.numbers(&manifests_dir(&id), first)?;
-        let [oldest, .., newest] = sequences.as_slice() else { return Ok(()) };
-        let (current, mut entries) = (chunks(&read(newest)?.1, ""), read(oldest)?.1);
-        for (old, next) in sequences.iter().zip(sequences.iter().skip(1)) {
-            let (replaced_ms, later) = read(next)?;
-            if replaced_ms >= before_ms {
+        let manifests = manifests_dir(&id);
+        let mut sequences = store.numbers(&manifests, first);
+        let Some(mut old) = sequences.next().transpose()? else { return Ok(()) };
+        let newest = store.last(&manifests, old, u64::MAX)?.filter(|newest| *newest > old);
+        let Some(newest) = newest else { return Ok(()) };
+        let (current, mut entries) = (chunks(&read(&newest)?.1, ""), read(&old)?.1);
+        for next in sequences {
+            let next = next?;
+            let (replaced_ms, later) = read(&next)?;
+            if replaced_ms >= before_ms || next > newest {
                 break;
             }
             let (listed, kept) = (chunks(&entries, prefix), chunks(&later, ""));
             for chunk in listed.difference(&kept).filter(|it| !current.contains(it)) {
                 store.delete(&chunk_name(&id, chunk))?;
             }
-            done(*old)?;
-            entries = later;
+            done(old)?;
+            (old, entries) = (next, later);
         }
         Ok(())
     }

@@ -59,7 +59,9 @@ impl std::fmt::Display for Target {
 
 /// An open target.
 pub(crate) struct Store {
-    objects: Box<dyn ObjectStore>,
+    pub objects: Box<dyn ObjectStore>,
+    /// The directory, unless the target is a bucket.
+    pub local: Option<PathBuf>,
     prefix: String,
     runtime: Runtime,
 }
@@ -81,14 +83,15 @@ impl Store {
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(BackupError::io("the I/O runtime".as_ref()))?;
-        Ok(Self { objects, prefix, runtime })
+        let local = if let Target::Directory(dir) = target { Some(dir.clone()) } else { None };
+        Ok(Self { objects, local, prefix, runtime })
     }
 
-    fn path(&self, name: &str) -> Path {
+    pub(crate) fn path(&self, name: &str) -> Path {
         Path::from(format!("{}/{name}", self.prefix))
     }
 
-    fn run<T>(
+    pub(crate) fn run<T>(
         &self,
         operation: impl Future<Output = object_store::Result<T>>,
     ) -> object_store::Result<T> {
@@ -176,30 +179,6 @@ impl Store {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
-    }
-
-    /// Returns the numbers of the objects in `dir`, from `first` on, in ascending order.
-    pub(crate) fn numbers(&self, dir: &str, first: u64) -> Result<Vec<u64>, BackupError> {
-        Ok(self.sizes(dir, first)?.into_iter().map(|(number, _)| number).collect())
-    }
-
-    /// Works like [`Self::numbers`], and adds each object's size in bytes.
-    pub(crate) fn sizes(&self, dir: &str, first: u64) -> Result<Vec<(u64, u64)>, BackupError> {
-        let prefix = self.path(dir);
-        let listing = match first.checked_sub(1) {
-            Some(before) => {
-                let offset = self.path(&crate::format::numbered(dir, before));
-                self.objects.list_with_offset(Some(&prefix), &offset)
-            }
-            None => self.objects.list(Some(&prefix)),
-        };
-        let numbers = listing.try_filter_map(|object| {
-            let name = object.location.filename().filter(|name| name.len() == 20);
-            std::future::ready(Ok(name.and_then(|name| Some((name.parse().ok()?, object.size)))))
-        });
-        let mut numbers: Vec<(u64, u64)> = self.run(numbers.try_collect())?;
-        numbers.sort_unstable();
-        Ok(numbers)
     }
 
     /// Returns the names of the directories in `dir`.

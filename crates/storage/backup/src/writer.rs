@@ -82,7 +82,7 @@ impl Writer {
         let store = Store::open(target, true)?;
         let object = match store.get(LEDGER) {
             Err(BackupError::Damaged { damage: crate::Damage::Missing, .. })
-                if store.numbers(BLOCKS, 0)?.is_empty() || store.get(LEDGER).is_ok() =>
+                if store.first(BLOCKS, 0)?.is_none() || store.get(LEDGER).is_ok() =>
             {
                 store
                     .create(LEDGER, &Cipher::new(&key.shared, Hash::ZERO).seal(LEDGER, ledger)?)?;
@@ -129,9 +129,9 @@ impl Writer {
     pub fn refresh(&mut self) -> Result<(), BackupError> {
         let known = self.last_segment.map(|(first, _)| first);
         self.last_segment = self.backup.last_segment(known.unwrap_or(0))?;
-        match (known, self.last_segment) {
-            (Some(first), None) => Err(BackupError::MissingBlocks(first)),
-            _ => Ok(()),
+        match known.filter(|_| self.last_segment.map(|(first, _)| first) < known) {
+            Some(first) => Err(BackupError::MissingBlocks(first)),
+            None => Ok(()),
         }
     }
 
@@ -197,15 +197,14 @@ impl Writer {
     /// the backup for long, and none of its blocks are stored meanwhile.
     fn compare(&mut self, source: &dyn Source) -> Result<(), BackupError> {
         let newest = source.next_height().checked_sub(1);
-        let Some(((first, tip), newest)) = self.last_segment.zip(newest) else { return Ok(()) };
+        let Some(((_, tip), newest)) = self.last_segment.zip(newest) else { return Ok(()) };
         let height = newest.min(tip.height);
         let own = match source.record(height) {
             Err(BackupError::Pruned(_)) => return Ok(()),
             record => record?.tip,
         };
         if own != tip && self.compared != Some(own) {
-            let from = if first <= height { first } else { 0 };
-            if self.backup.block(height, from)?.is_some_and(|stored| stored != own) {
+            if self.backup.block(height)?.is_some_and(|stored| stored != own) {
                 return Err(BackupError::Diverged(height));
             }
             self.compared = Some(own);
@@ -225,8 +224,8 @@ impl Writer {
     ) -> Result<(), BackupError> {
         let manifests = manifests_dir(&self.node.id());
         // Read the files after the newest manifest, so that older content never supersedes newer.
-        let newest = self.backup.store.numbers(&manifests, self.sequence.unwrap_or(0))?.pop();
-        if let (Some(known), None) = (self.sequence, newest) {
+        let newest = self.backup.store.last(&manifests, self.sequence.unwrap_or(0), u64::MAX)?;
+        if let Some(known) = self.sequence.filter(|known| newest < Some(*known)) {
             return Err(crate::Damage::Missing.of(&numbered(&manifests, known)));
         }
         let mut previous = None;
@@ -268,7 +267,7 @@ impl Writer {
             return Ok(());
         }
         // Another writer of this node was faster, but may have read the files earlier.
-        if self.backup.store.numbers(&manifests, sequence)?.is_empty() {
+        if self.backup.store.first(&manifests, sequence)?.is_none() {
             return Err(crate::Damage::Missing.of(&name));
         }
         self.write_files(list, now_ms)
@@ -279,7 +278,7 @@ impl Writer {
     /// # Errors
     /// Fails if the target cannot be listed.
     pub fn has_files(&self) -> Result<bool, BackupError> {
-        Ok(!self.backup.store.numbers(&manifests_dir(&self.node.id()), 0)?.is_empty())
+        Ok(self.backup.store.first(&manifests_dir(&self.node.id()), 0)?.is_some())
     }
 
     fn read_chunk(&self, id: &Hash) -> Result<Vec<u8>, BackupError> {

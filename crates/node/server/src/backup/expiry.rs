@@ -3,7 +3,8 @@
 //! The new [base](super::base) is built from the backup itself: from the previous base and the
 //! blocks that expire. So it does not depend on which blocks the node holds.
 
-use crate::backup::restore::{RestorePoint, Staging, download};
+use crate::backup::download::download;
+use crate::backup::restore::{RestorePoint, Staging};
 use crate::backup::source::Session;
 use crate::backup::{Error, base};
 use kanjo_backup::{Backup, BackupKey, Expiry, Target};
@@ -65,7 +66,7 @@ pub fn expire(
 }
 
 fn build_base(backup: &Backup, dir: &Path, height: u64) -> Result<Snapshot, Error> {
-    let ledger = download(backup, dir, RestorePoint::Height(height), &mut |_| {})?;
+    let ledger = download(backup, dir, dir, RestorePoint::Height(height), &mut |_| {})?;
     let (genesis, previous) = (&ledger.genesis, ledger.base.as_ref());
     let (files, log) =
         (base::files(dir, RealDisk, genesis), FinalLogs::open(dir, genesis, false)?.log);

@@ -11,6 +11,7 @@
 
 mod base;
 mod continuous;
+mod download;
 mod erasure;
 mod escrow;
 mod expiry;
@@ -77,7 +78,7 @@ pub enum Error {
     Invalid(Box<Report>),
     /// The standalone node has fewer blocks than its backup.
     #[error(
-        "the backup reaches block {0}, which this node lacks, so it is an old copy. If it was \
+        "the backup has block {0}, which this node lacks, so it is an old copy. If it was \
         restored to an earlier point on purpose, back it up to a new target"
     )]
     Behind(u64),

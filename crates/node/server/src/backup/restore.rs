@@ -1,39 +1,26 @@
 //! Restoring and auditing a backup. A restore is built in a staging directory beside its
 //! destination, audited there, and then renamed.
 
-use crate::backup::members::Members;
+use crate::backup::download::{PARTIAL, RestoredLedger, write_ledger};
 use crate::backup::source::complete_height;
-use crate::backup::{Error, base, erasure, escrow};
+use crate::backup::{Error, erasure, escrow};
 use kanjo_auth::{AuthDir, Credential, Credentials};
-use kanjo_backup::{Backup, BackupError, Damage, Key, NodeBackup, Record, RestoreKey, Tip};
-use kanjo_consensus::entry::Entry;
+use kanjo_backup::{Backup, BackupError, Key, NodeBackup, RestoreKey, Tip};
 use kanjo_integrity::directory::PORTABLE_FILES;
-use kanjo_ledger::block::genesis_block;
 use kanjo_node_data::audit::{self, Progress, Report, Workspace};
 use kanjo_node_data::clock::{Clock as _, SystemClock};
 use kanjo_node_data::persist::read_only::{FinalLogs, is_cluster, is_running};
-use kanjo_node_data::persist::snapshot::Snapshot;
 use kanjo_node_data::persist::{data, repair, timelines, watermark};
 use kanjo_node_data::query::payee_names;
 use kanjo_replica::history::mark_expired;
 use kanjo_runtime::files::{Readers, create_dirs};
-use kanjo_store::BlockRef;
 use kanjo_store::disk::{Disk as _, RealDisk};
-use kanjo_store::log::{BlockLog, LogOptions};
-use kanjo_types::Genesis;
 use kanjo_types::membership::Measurement;
-use kanjo_types::stored::encode_block;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-
-/// Blocks are appended in groups of about this size. A read decodes its whole group.
-const GROUP_BYTES: usize = 256 << 10;
-/// Segment size of the log that holds only block 0.
-const GENESIS_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// The last block to restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,12 +116,13 @@ pub fn restore(
         Destination::Node(wanted, _) => {
             let (node, dir) = (select(&nodes, damage, wanted)?, &staging.path);
             write_files(backup, key, node, dir)?;
-            let ledger = write_ledger(backup, dir, options.point, progress)?;
+            let ledger = write_ledger(backup, dir, dir, options.point, progress)?;
             ledger.check_identity(node, dir)?;
             (ledger, vec![(node, dir.clone())], Vec::new())
         }
         Destination::SiteMember(address, _) => {
-            let ledger = write_ledger(backup, &staging.path, options.point, progress)?;
+            let ledger =
+                write_ledger(backup, &staging.path, &staging.path, options.point, progress)?;
             let node = write_member_at(backup, key, &nodes, damage, &ledger, address, &staging)?;
             (ledger, vec![(node, staging.path.clone())], Vec::new())
         }
@@ -233,7 +221,8 @@ pub fn restore_blocks(
         .min(own.next_height.saturating_sub(1));
     let destination = repair::restored_blocks_path(dir);
     let staging = Staging::create(&destination)?;
-    let ledger = write_ledger(backup, &staging.path, RestorePoint::Height(last), progress)?;
+    let ledger =
+        write_ledger(backup, &staging.path, &staging.path, RestorePoint::Height(last), progress)?;
     // A member that has this hash only in its snapshot compares it when it opens the blocks.
     let own_hash = certificates.header_hashes(last..last + 1).unwrap_or_default().pop();
     if own_hash.is_some_and(|hash| hash != ledger.tip.header_hash.0) {
@@ -319,7 +308,7 @@ fn write_site<'a>(
 ) -> Result<(RestoredLedger, Placement<'a>, Vec<String>), Error> {
     let shared = staging.path.join(".ledger");
     create_dir(&shared)?;
-    let ledger = write_ledger(backup, &shared, point, progress)?;
+    let ledger = write_ledger(backup, &shared, &staging.path, point, progress)?;
     let placed = write_members(backup, key, nodes, &ledger, None, &staging.path)?;
     let missing = ledger.members_without(placed.iter().map(|it| it.0));
     match damage.filter(|_| !missing.is_empty()) {
@@ -434,7 +423,7 @@ pub fn verify(
             files.iter().flat_map(|(_, chunks)| chunks).try_for_each(|chunk| chunk.map(drop))?;
         }
     }
-    let ledger = write_ledger(backup, scratch, RestorePoint::Latest, progress)?;
+    let ledger = write_ledger(backup, scratch, scratch, RestorePoint::Latest, progress)?;
     let missing = ledger.members_without(nodes.iter());
     Ok(VerifyReport { audit: audit::verify_in(scratch, workspace, progress)?, missing })
 }
@@ -512,7 +501,7 @@ fn create_dir(dir: &Path) -> Result<(), BackupError> {
     create_dirs(dir, Readers::Owner).map_err(BackupError::io(dir))
 }
 
-fn write_file<T: AsRef<[u8]>>(
+pub(super) fn write_file<T: AsRef<[u8]>>(
     path: &Path,
     chunks: impl IntoIterator<Item = Result<T, BackupError>>,
 ) -> Result<(), BackupError> {
@@ -525,155 +514,8 @@ fn write_file<T: AsRef<[u8]>>(
     file.sync_all().map_err(BackupError::io(path))
 }
 
-/// The ledger as of the restore point.
-pub(super) struct RestoredLedger {
-    pub genesis: Genesis,
-    /// The snapshot at the first block, unless that is the genesis.
-    pub base: Option<Snapshot>,
-    tip: Tip,
-    members: Members,
-}
-
-impl RestoredLedger {
-    fn first_height(&self) -> u64 {
-        self.base.as_ref().map_or(0, Snapshot::height)
-    }
-
-    /// Fails if `node`, whose files are in `dir`, has the name of a member but not its key.
-    fn check_identity(&self, node: &NodeBackup, dir: &Path) -> Result<(), Error> {
-        if is_cluster(&self.genesis) && self.members.is_impostor(node.name(), dir) {
-            return Err(Error::Impostor { name: node.name().to_owned(), id: node.id.clone() });
-        }
-        Ok(())
-    }
-
-    /// Returns the names of the current members that are not among `nodes`.
-    fn members_without<'a>(&self, nodes: impl Iterator<Item = &'a NodeBackup>) -> Vec<String> {
-        let present: Vec<&str> = nodes.map(NodeBackup::name).collect();
-        let names = self.members.current().map(|member| &member.certificate.name);
-        names.filter(|name| !present.contains(&name.as_str())).cloned().collect()
-    }
-}
-
-/// Works like [`download`], and makes sure that a node can start from the result.
-fn write_ledger(
-    backup: &Backup,
-    dir: &Path,
-    point: RestorePoint,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<RestoredLedger, Error> {
-    let ledger = download(backup, dir, point, progress)?;
-    let RestoredLedger { genesis, base: Some(base), tip, .. } = &ledger else { return Ok(ledger) };
-    let after_ms = base::restorable_after_ms(base, genesis);
-    if tip.time_ms <= after_ms {
-        return Err(Error::Expired(after_ms));
-    }
-    Ok(ledger)
-}
-
-/// Writes the genesis, the base and the logs up to `point` into `dir`.
-pub(super) fn download(
-    backup: &Backup,
-    dir: &Path,
-    point: RestorePoint,
-    progress: &mut dyn FnMut(Progress),
-) -> Result<RestoredLedger, Error> {
-    let ledger = backup.ledger();
-    let genesis = serde_json::from_slice::<Genesis>(&ledger.genesis).ok();
-    let genesis = genesis.filter(|it| it.check().is_ok() && it.chain_id() == ledger.chain);
-    let genesis = genesis.ok_or_else(|| malformed("ledger"))?;
-    let (first, files) = (backup.first_height()?, base::files(dir, RealDisk, &genesis));
-    let base = (first > 0).then(|| base::fetch(backup, &genesis, first, &files)).transpose()?;
-    let mut logs = LogWriter::create(dir, &genesis, first)?;
-    let mut members = Members::new(&genesis, base.as_ref());
-    // Only for the progress bar: a damaged end does not prevent restoring an earlier point.
-    let blocks_total = backup.tip().ok().flatten().map_or(0, |tip| tip.height.saturating_add(1));
-    let (mut group, mut bytes, mut tip, mut is_reached) = (Vec::new(), 0, None, false);
-    backup.read_blocks(first, |record| {
-        if matches!(point, RestorePoint::Time(time_ms) if record.tip.time_ms > time_ms)
-            || matches!(point, RestorePoint::Height(height) if height < first)
-        {
-            is_reached = true;
-            return Ok(false);
-        }
-        let refuse = || malformed(&format!("with block {}", record.tip.height));
-        let at_base = base.as_ref().filter(|_| tip.is_none()).map(|it| &it.manifest.at.header);
-        if at_base.is_some_and(|it| (it.height, it.hash()) != (first, record.tip.header_hash)) {
-            return Err(refuse().into());
-        }
-        members.follow(&record).ok_or_else(refuse)?;
-        members.check_protocol()?;
-        let blocks_done = record.tip.height + 1;
-        is_reached = point == RestorePoint::Height(record.tip.height);
-        (tip, bytes) = (Some(record.tip), bytes + record.entry.len());
-        group.push(record);
-        if bytes >= GROUP_BYTES {
-            logs.append(&group)?;
-            (group, bytes) = (Vec::new(), 0);
-            progress(Progress { blocks_done, blocks_total, transactions: 0, phase: "download" });
-        }
-        Ok::<_, Error>(!is_reached)
-    })?;
-    let after_ms = base.as_ref().map(|base| base::restorable_after_ms(base, &genesis));
-    let tip = tip.ok_or(after_ms.map_or(Error::BeforeGenesis, Error::Expired))?;
-    if !is_reached && ![RestorePoint::Latest, RestorePoint::Time(tip.time_ms)].contains(&point) {
-        return Err(Error::AfterEnd(tip));
-    }
-    logs.append(&group)?;
-    write_file(&data::genesis_path(dir), [Ok(&ledger.genesis)])?;
-    Ok(RestoredLedger { genesis, base, tip, members })
-}
-
-fn malformed(object: &str) -> BackupError {
-    BackupError::Damaged { object: object.to_owned(), damage: Damage::Malformed }
-}
-
-/// The logs of a directory that is being restored.
-struct LogWriter {
-    log: BlockLog,
-    certificates: Option<BlockLog>,
-}
-
-impl LogWriter {
-    fn create(dir: &Path, genesis: &Genesis, first_height: u64) -> Result<Self, Error> {
-        let open = |path: PathBuf, options| {
-            BlockLog::open(Arc::new(RealDisk), &path, genesis.chain_id().0.0, options)
-                .map(|it| it.0)
-        };
-        let (options, mut certificates) =
-            (LogOptions { first_height, ..LogOptions::default() }, None);
-        if is_cluster(genesis) {
-            let block = genesis_block(genesis).0;
-            let (header_hash, bytes) = (block.header.hash().0, encode_block(&block));
-            let small = LogOptions { segment_bytes: GENESIS_SEGMENT_BYTES, first_height: 0 };
-            let mut log = open(data::genesis_log_path(dir), small)?;
-            log.append(&[BlockRef { height: 0, header_hash, bytes: &bytes }])?;
-            certificates = Some(open(data::certificates_path(dir), options)?);
-        }
-        Ok(Self { log: open(data::log_path(dir), options)?, certificates })
-    }
-
-    fn append(&mut self, records: &[Record]) -> Result<(), Error> {
-        let (mut entries, mut certificates) = (Vec::new(), Vec::new());
-        for Record { tip, entry, certificate, .. } in records {
-            let (height, header_hash) = (tip.height, tip.header_hash.0);
-            let mut block = BlockRef { height, header_hash, bytes: entry };
-            let refuse = || malformed(&format!("with block {height}"));
-            if self.certificates.is_some() {
-                let bytes = certificate.as_ref().ok_or_else(refuse)?;
-                certificates.push(BlockRef { bytes, ..block });
-                let entry = Entry::decode(height, entry.clone().into()).map_err(|_| refuse())?;
-                block.header_hash = entry.digest().0;
-            }
-            entries.push(block);
-        }
-        self.log.append(&entries)?;
-        self.certificates.as_mut().map(|log| log.append(&certificates)).transpose()?;
-        Ok(())
-    }
-}
-
-/// The locked directory in which a restore is built. It is removed unless it is published.
+/// The locked directory in which a restore is built. Unless it is published, it is removed, but for
+/// the blocks of a download that can go on.
 pub(super) struct Staging {
     pub path: PathBuf,
     is_published: bool,
@@ -704,13 +546,7 @@ impl Staging {
         }
         let lock = File::open(&path).map_err(BackupError::io(&path))?;
         lock.try_lock().map_err(|_| Error::Busy(destination.to_owned()))?;
-        // Remove what an interrupted restore has left.
-        for entry in fs::read_dir(&path).map_err(BackupError::io(&path))? {
-            let old = entry.map_err(BackupError::io(&path))?.path();
-            let removed =
-                if old.is_dir() { fs::remove_dir_all(&old) } else { fs::remove_file(&old) };
-            removed.map_err(BackupError::io(&old))?;
-        }
+        clear(&path).map_err(BackupError::io(&path))?;
         Ok(Self { path, is_published: false, _lock: lock })
     }
 
@@ -727,9 +563,22 @@ impl Drop for Staging {
     fn drop(&mut self) {
         if !self.is_published {
             // The next restore to this destination tries again.
-            let _ = fs::remove_dir_all(&self.path);
+            let _ = clear(&self.path).and_then(|()| fs::remove_dir(&self.path));
         }
     }
+}
+
+/// Removes what an interrupted restore has left in a staging directory, except for its blocks.
+fn clear(staging: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(staging)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true if entry.file_name() == PARTIAL => {}
+            true => fs::remove_dir_all(entry.path())?,
+            false => fs::remove_file(entry.path())?,
+        }
+    }
+    Ok(())
 }
 
 fn sync_directories(dir: &Path) -> std::io::Result<()> {

@@ -33,6 +33,8 @@ const EXTENSIONS: [&str; 3] = [".json", ".key", ".toml"];
 const DEPTH_MAX: usize = 8;
 /// Timeout of [`newest_block`], so that an unreachable target does not hold up a recovery.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout of [`check_continues`], within which a throttled target usually answers.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The files of an operator's home directory that belong in a standalone node's backup.
 pub trait OperatorHome: Send + Sync {
@@ -100,11 +102,24 @@ pub fn newest_block(
     key: &BackupKey,
     chain: ChainId,
 ) -> Result<Option<Tip>, Error> {
-    let ((sender, tip), target, key) = (crossbeam_channel::bounded(1), target.clone(), key.clone());
+    ask(target, key, chain, LOOKUP_TIMEOUT, |backup| Ok(backup.tip()?))
+}
+
+/// Opens the backup of `chain` and puts a question to it, unless that takes longer than `timeout`.
+fn ask<T: Send + 'static>(
+    target: &Target,
+    key: &BackupKey,
+    chain: ChainId,
+    timeout: Duration,
+    question: impl FnOnce(Backup) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let (sender, answer) = crossbeam_channel::bounded(1);
+    let (target, key) = (target.clone(), key.clone());
     std::thread::spawn(move || {
-        let _ = sender.send(Backup::open(&target, &key, Some(chain)).and_then(|it| it.tip()));
+        let backup = Backup::open(&target, &key, Some(chain)).map_err(Error::from);
+        let _ = sender.send(backup.and_then(question));
     });
-    Ok(tip.recv_timeout(LOOKUP_TIMEOUT).map_err(|_| Error::Timeout(LOOKUP_TIMEOUT))??)
+    answer.recv_timeout(timeout).map_err(|_| Error::Timeout(timeout))?
 }
 
 /// Compares a standalone node with its backup before it starts. Unlike the watermark, this detects
@@ -118,9 +133,16 @@ pub fn check_continues(dir: &Path, target: &Target, key: &BackupKey) -> Result<(
     if is_cluster(&genesis) {
         return Ok(());
     }
-    let Some(tip) = newest_block(target, key, genesis.chain_id())? else { return Ok(()) };
     let logs = FinalLogs::open(dir, &genesis, false)?;
-    if tip.height >= logs.next_height {
+    let next_height = logs.next_height;
+    let tip = ask(target, key, genesis.chain_id(), CHECK_TIMEOUT, move |backup| {
+        match backup.segment_from(next_height)? {
+            Some(later) => Err(Error::Behind(later)),
+            None => Ok(backup.tip_near(next_height)?),
+        }
+    });
+    let Some(tip) = tip? else { return Ok(()) };
+    if tip.height >= next_height {
         return Err(Error::Behind(tip.height));
     } else if final_record(&logs, tip.height)?.tip.header_hash != tip.header_hash {
         return Err(BackupError::Diverged(tip.height).into());
@@ -338,7 +360,7 @@ fn read(log: &LogReader, height: u64) -> Result<Vec<u8>, BackupError> {
     }
 }
 
-fn final_record(logs: &FinalLogs, height: u64) -> Result<Record, BackupError> {
+pub(super) fn final_record(logs: &FinalLogs, height: u64) -> Result<Record, BackupError> {
     let entry = read(&logs.log, height)?;
     let certificate = logs.certificates.as_ref().map(|log| read(log, height)).transpose()?;
     let header = if let Some(bytes) = &certificate {

@@ -78,9 +78,7 @@ impl Webhook {
 
 /// Returns the wait in a `Retry-After` header, which holds seconds or a date.
 fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(now).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(until_date)
+    kanjo_runtime::backoff::retry_after(headers.get(header::RETRY_AFTER)?.to_str().ok()?, now)
 }
 
 #[cfg(test)]
