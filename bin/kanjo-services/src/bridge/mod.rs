@@ -98,7 +98,7 @@ pub fn bridge_error(error: BridgeError) -> CliError {
         BridgeError::HaltNotFinal => {
             plain.hint("keep a relayer and the signers running, and repeat this later")
         }
-        BridgeError::Pending(_) => {
+        BridgeError::Pending(_) | BridgeError::Unconfirmed(..) => {
             CliError { exit: EXIT_UNKNOWN, ..plain }.hint("look it up there before you repeat this")
         }
         _ => plain,

@@ -88,8 +88,8 @@ pub(super) fn sign(ctx: &Context, args: &SignArgs) -> CliResult {
         LedgerAdapter::new(ctx.client()?, genesis, kanjo_cli_kit::proven::policy()?, &args.bridge);
     let address = key.address();
     let domain = ledger.domain().map_err(bridge_error)?;
-    let foreign =
-        Arc::new(EthereumAdapter::connect(args.rpc.client()?, domain).map_err(bridge_error)?);
+    let foreign = EthereumAdapter::connect(args.rpc.client()?, domain);
+    let foreign = Arc::new(foreign.and_then(EthereumAdapter::check_history).map_err(bridge_error)?);
     init_logging(ctx);
     if !ledger.bridge().map_err(bridge_error)?.signers.addresses.contains(&address) {
         tracing::warn!(%address, "the ledger does not trust this signer yet");
@@ -178,6 +178,7 @@ pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let (session, bridge) = find(ctx, &args.bridge)?;
     let ledger = ledger_adapter(&session, &bridge.name)?;
     let foreign = connect(&args.account.rpc, &session, &bridge)?;
+    let foreign = foreign.check_history().map_err(bridge_error)?;
     let account = account(ctx, session, &args.user, args.key.as_deref(), &args.user)?;
     let ledger = Arc::new(ledger.with_relayer(account.user, account.key));
     let foreign = Arc::new(foreign.with_relayer(ethereum_key(ctx, &args.account.foreign_key)?));

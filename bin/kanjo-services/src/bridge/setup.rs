@@ -113,6 +113,7 @@ pub(super) fn register(ctx: &Context, args: &RegisterArgs) -> CliResult {
         (args.name.clone(), args.contract, client.chain_id().map_err(ethereum_error)?);
     let domain = Domain { ledger: session.status.chain, chain_id, contract };
     if EthereumAdapter::connect(client, domain)
+        .and_then(EthereumAdapter::check_history)
         .map_err(bridge_error)?
         .state()
         .map_err(bridge_error)?

@@ -5,13 +5,21 @@ use alloy_primitives::{B256, Bytes, U64};
 use alloy_sol_types::SolCall;
 use kanjo_auth::ClientAuth;
 use kanjo_evm_abi::bridge::Head;
+use kanjo_runtime::backoff::{Backoff, retry_after};
 use kanjo_types::Address;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// The JSON-RPC codes of a provider's rate limit: EIP-1474's, and the HTTP status as a code.
+const LIMIT_CODES: [i64; 2] = [-32005, 429];
+/// The pauses after answers that report a rate limit, unless they ask for longer ones.
+const LIMIT_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 fn unreachable(error: impl ToString) -> EthereumError {
     EthereumError::Unreachable(error.to_string())
@@ -22,6 +30,13 @@ fn unreachable(error: impl ToString) -> EthereumError {
 pub struct EthereumClient {
     agent: ureq::Agent,
     url: ureq::http::Uri,
+    pause: Arc<Mutex<Pause>>,
+}
+
+/// The time before which no clone of a client calls its node, which has reported a rate limit.
+struct Pause {
+    until: Instant,
+    backoff: Backoff,
 }
 
 impl EthereumClient {
@@ -37,20 +52,50 @@ impl EthereumClient {
         Ok(Self {
             agent: kanjo_client::http_agent(ClientAuth::default().tls()?, REQUEST_TIMEOUT),
             url,
+            pause: Arc::new(Mutex::new(Pause { until: Instant::now(), backoff: LIMIT_BACKOFF })),
         })
     }
 
-    /// Calls a JSON-RPC method.
+    /// Calls a JSON-RPC method, which must be safe to repeat. It waits out a short rate limit.
     ///
     /// # Errors
-    /// The node is unreachable, refuses, or reports a revert.
+    /// The node is unreachable, refuses, limits its calls for longer, or reports a revert.
     pub fn request<T: DeserializeOwned>(&self, method: &str, params: Value) -> Result<T> {
-        let request = self.agent.post(&self.url).config().timeout_global(Some(REQUEST_TIMEOUT));
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            let until = self.pause.lock().until;
+            let wait = until.saturating_duration_since(Instant::now());
+            if until > deadline {
+                return Err(EthereumError::Throttled(wait.as_secs() + 1));
+            } else if !wait.is_zero() {
+                std::thread::sleep(wait);
+            } else if let Some(response) = self.send(&call)? {
+                return Self::result_of(method, &response);
+            }
+        }
+    }
+
+    /// Sends a call once. Returns `None`, and begins a pause, if the node limits its calls.
+    fn send(&self, call: &Value) -> Result<Option<Value>> {
+        let request = self.agent.post(&self.url).config().timeout_global(Some(REQUEST_TIMEOUT));
         let mut response = request.build().send_json(call).map_err(unreachable)?;
         let status = response.status();
-        let body = response.body_mut().read_json();
-        Self::result_of(method, &body.map_err(|it| unreachable(format!("status {status}, {it}")))?)
+        let asked = response.headers().get("retry-after").and_then(|it| it.to_str().ok());
+        let asked = asked.and_then(|text| retry_after(text, SystemTime::now()));
+        let body = response.body_mut().read_json::<Value>();
+        let code = body.as_ref().ok().and_then(|it| it.pointer("/error/code")?.as_i64());
+        let mut pause = self.pause.lock();
+        if status == 429
+            || (status == 503 && asked.is_some())
+            || code.is_some_and(|it| LIMIT_CODES.contains(&it))
+        {
+            let wait = pause.backoff.next_delay().max(asked.unwrap_or_default()).min(PAUSE_MAX);
+            pause.until = pause.until.max(Instant::now() + wait);
+            return Ok(None);
+        }
+        pause.backoff.reset();
+        body.map(Some).map_err(|it| unreachable(format!("status {status}, {it}")))
     }
 
     /// Returns the result in a JSON-RPC response.

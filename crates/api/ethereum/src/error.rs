@@ -22,6 +22,11 @@ pub enum EthereumError {
         /// The node's message.
         message: String,
     },
+    /// The Ethereum node limits its calls for this many more seconds.
+    #[error(
+        "the Ethereum node limits its calls: try again in {0} s, or raise the provider's limit"
+    )]
+    Throttled(u64),
     /// A contract reverted, with this data.
     #[error("the contract reverted: {}", crate::contracts::revert_text(.0))]
     Reverted(Bytes),
@@ -38,6 +43,7 @@ impl EthereumError {
             Self::Tls(_) => "start",
             Self::Unreachable(_) => "unreachable",
             Self::Refused { .. } => "refused",
+            Self::Throttled(_) => "rate_limited",
             Self::Reverted(_) => "reverted",
             Self::NoContract(_) => "unknown_contract",
         }

@@ -29,6 +29,7 @@ pub fn ethereum_error(error: EthereumError) -> CliError {
         EthereumError::Tls(error) => error.into(),
         EthereumError::Unreachable(_) => plain.hint("check --rpc"),
         EthereumError::Refused { .. }
+        | EthereumError::Throttled(_)
         | EthereumError::Reverted(_)
         | EthereumError::NoContract(_) => plain,
     }

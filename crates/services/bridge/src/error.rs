@@ -1,8 +1,8 @@
 //! The errors of a bridge's processes.
 
-use alloy_primitives::B256;
+use alloy_primitives::{B256, U256};
 use kanjo_client::{BuildError, ClientError, ProveError};
-use kanjo_types::BridgeId;
+use kanjo_types::{Address, BridgeId};
 
 /// The result of a step of a bridge.
 pub type Result<T> = std::result::Result<T, BridgeError>;
@@ -34,6 +34,23 @@ pub enum BridgeError {
     /// A transaction on the foreign chain was sent and has no receipt yet.
     #[error("transaction {0} is not in a block yet, and may still be included")]
     Pending(B256),
+    /// The node answered a transaction with this error, but may have passed it on before.
+    #[error("transaction {0} was sent, and may still be included although {1}")]
+    Unconfirmed(B256, Box<kanjo_ethereum::EthereumError>),
+    /// An account cannot pay for a transaction, which was therefore not sent.
+    #[error("{address} needs {needed_wei} wei for the gas of this transaction: fund it")]
+    NoGas {
+        /// The account.
+        address: Address,
+        /// The most that the transaction can cost.
+        needed_wei: U256,
+    },
+    /// The node does not serve the state of a block that is this far behind the newest.
+    #[error(
+        "the Ethereum node must serve the state of {0} blocks ago, which finality needs: use an \
+         archive node, or have this one keep more state ({1})"
+    )]
+    NoOldState(u64, Box<kanjo_ethereum::EthereumError>),
     /// A transaction on the foreign chain was included and failed.
     #[error("transaction {0} failed")]
     Failed(B256),
@@ -97,7 +114,9 @@ impl BridgeError {
             Self::UnknownBridge(_) => "unknown_bridge",
             Self::Ethereum(error) => error.code(),
             Self::Failed(_) => "reverted",
-            Self::Pending(_) => "outcome_unknown",
+            Self::Pending(_) | Self::Unconfirmed(..) => "outcome_unknown",
+            Self::NoGas { .. } => "insufficient_gas",
+            Self::NoOldState(..) => "no_old_state",
             Self::WrongChain { .. } => "wrong_chain",
             Self::NotFinal => "not_final",
             Self::TooFewSigners { .. } => "too_few_signers",

@@ -36,6 +36,24 @@ impl EthereumAdapter {
         check_same("the contract's ledger", Hash(ledger.0), domain.ledger.0).map(|()| adapter)
     }
 
+    /// Checks that the node serves state as old as a signer or relayer reads it: that of the
+    /// finalized block, which may have been replaced by a newer one when a request arrives.
+    ///
+    /// # Errors
+    /// [`BridgeError::NoOldState`], or the node cannot be read.
+    pub fn check_history(self) -> Result<Self> {
+        let Some(finalized) = self.client.head("finalized")? else { return Ok(self) };
+        let latest = self.head("latest")?.number;
+        // On Ethereum, finality lags by two or three epochs, and advances by one.
+        let number = finalized.number.saturating_sub(latest.saturating_sub(finalized.number) / 3);
+        match self.counters(Some(&self.head(&format!("{number:#x}"))?)) {
+            Err(BridgeError::Ethereum(refusal @ EthereumError::Refused { .. })) => {
+                Err(BridgeError::NoOldState(latest.saturating_sub(number), Box::new(refusal)))
+            }
+            read => read.map(|_| self),
+        }
+    }
+
     /// Lets the adapter submit, with a key that nothing else uses.
     #[must_use]
     pub fn with_relayer(self, key: EthereumKey) -> Self {

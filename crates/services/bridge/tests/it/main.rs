@@ -2,6 +2,8 @@
 //! ledger and an Ethereum node.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a panic fails the test")]
 
+mod provider;
+
 use kanjo_bridge::{
     Adapter, AttestationRequest, Attester, BridgeError, ChainState, Monitor, Relayer, Result,
     Selection, Signer,
