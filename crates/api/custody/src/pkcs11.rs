@@ -3,6 +3,8 @@
 //! # Invariants
 //! - Only a key that the token reports as sensitive and not extractable is used.
 //! - A PIN that the token has rejected is not tried again, because that would lock the token.
+//!   No PIN is tried on a token that would lock at the next wrong one.
+//! - A module stays loaded until the process ends, because it may have threads of its own.
 
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
@@ -16,6 +18,8 @@ use kanjo_types::{Hash, PublicKey};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::str::FromStr;
 use zeroize::Zeroizing;
 
@@ -38,6 +42,12 @@ pub enum Pkcs11Error {
     /// The PIN is wrong.
     #[error("the PKCS#11 token rejected the PIN")]
     Pin,
+    /// The token is locked, or a wrong PIN would lock it.
+    #[error(
+        "the PKCS#11 token is locked, or allows only one more try of its PIN; log in or unlock it \
+         with its own tools"
+    )]
+    Locked,
     /// The label does not identify one token or key.
     #[error("there must be exactly one PKCS#11 {what} with the label '{label}'")]
     Label {
@@ -94,10 +104,14 @@ impl FromStr for Pkcs11Uri {
 
 /// Accepts the error by which a module says that the process has done something before.
 fn once(result: Result<(), Error>) -> Result<(), Pkcs11Error> {
-    use RvError::{CryptokiAlreadyInitialized, PinIncorrect, UserAlreadyLoggedIn};
+    use RvError::{CryptokiAlreadyInitialized, UserAlreadyLoggedIn};
+    use RvError::{PinExpired, PinIncorrect, PinInvalid, PinLenRange, PinLocked};
     match result {
         Err(Error::Pkcs11(CryptokiAlreadyInitialized | UserAlreadyLoggedIn, _)) => Ok(()),
-        Err(Error::Pkcs11(PinIncorrect, _)) => Err(Pkcs11Error::Pin),
+        Err(Error::Pkcs11(PinIncorrect | PinInvalid | PinLenRange | PinExpired, _)) => {
+            Err(Pkcs11Error::Pin)
+        }
+        Err(Error::Pkcs11(PinLocked, _)) => Err(Pkcs11Error::Locked),
         other => Ok(other?),
     }
 }
@@ -109,15 +123,45 @@ fn only<T: Copy>(found: &[T], what: &'static str, label: &str) -> Result<T, Pkcs
     }
 }
 
+/// A loaded module.
+struct Module {
+    functions: Pkcs11,
+    /// The labels of its tokens, each with a PIN that it has rejected.
+    rejected: Vec<(String, Passphrase)>,
+}
+
+/// The modules of this process, by their paths.
+static MODULES: Mutex<BTreeMap<String, Module>> = Mutex::new(BTreeMap::new());
+
 impl Pkcs11Uri {
     fn log_in(&self, pin: &Passphrase) -> Result<Session, Pkcs11Error> {
-        let module = Pkcs11::new(&self.module_path)?;
+        // Holding the lock keeps two threads from trying a wrong PIN at once.
+        let mut modules = MODULES.lock();
+        let Module { functions: module, rejected } = match modules.entry(self.module_path.clone()) {
+            Entry::Occupied(loaded) => loaded.into_mut(),
+            Entry::Vacant(place) => {
+                let functions = Pkcs11::new(&self.module_path)?;
+                place.insert(Module { functions, rejected: Vec::new() })
+            }
+        };
+        if rejected.iter().any(|it| it.0 == self.token && it.1.expose() == pin.expose()) {
+            return Err(Pkcs11Error::Pin);
+        }
         once(module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)))?;
         let mut slots = module.get_slots_with_token()?;
         slots.retain(|slot| module.get_token_info(*slot).is_ok_and(|it| it.label() == self.token));
-        let session = module.open_rw_session(only(&slots, "token", &self.token)?)?;
-        once(session.login(UserType::User, Some(&pin.expose().into())))?;
-        Ok(session)
+        let slot = only(&slots, "token", &self.token)?;
+        // A supervisor that restarts the process whatever its exit code would use the tries up.
+        let token = module.get_token_info(slot)?;
+        if token.user_pin_final_try() || token.user_pin_locked() {
+            return Err(Pkcs11Error::Locked);
+        }
+        let session = module.open_rw_session(slot)?;
+        let login = once(session.login(UserType::User, Some(&pin.expose().into())));
+        if matches!(login, Err(Pkcs11Error::Pin)) {
+            rejected.push((self.token.clone(), pin.clone()));
+        }
+        login.map(|()| session)
     }
 
     fn label(&self) -> Attribute {
@@ -169,21 +213,14 @@ fn public_key(point: &[u8]) -> Option<PublicKey> {
     key.to_sec1_point(true).as_bytes().try_into().ok().map(PublicKey::P256)
 }
 
-#[derive(Debug)]
-enum Connection {
-    /// A session, and its handle of the private key.
-    Open(Session, ObjectHandle),
-    Lost,
-    PinRejected,
-}
-
 /// A key in a token. It signs in one session, which is opened again after a failure.
 #[derive(Debug)]
 pub(crate) struct Pkcs11Key {
     uri: Pkcs11Uri,
     pin: Passphrase,
     public: PublicKey,
-    connection: Mutex<Connection>,
+    /// A session, and its handle of the private key, unless it was lost.
+    connection: Mutex<Option<(Session, ObjectHandle)>>,
 }
 
 impl Pkcs11Key {
@@ -201,7 +238,7 @@ impl Pkcs11Key {
             _ => None,
         };
         let public = public.ok_or(Pkcs11Error::Unsupported)?;
-        let connection = Mutex::new(Connection::Open(session, private));
+        let connection = Mutex::new(Some((session, private)));
         let key = Self { uri: uri.clone(), pin: pin.clone(), public, connection };
         // Nothing but their label ties the two objects together. No transaction has this id.
         let is_pair = signature::verify(&public, &Hash::ZERO, &key.sign(&Hash::ZERO)?);
@@ -215,8 +252,6 @@ impl Pkcs11Key {
     /// Returns the random bytes in the private data object `OBJECT-settings`, which the first call
     /// creates.
     pub(crate) fn stored_secret(&self) -> Result<Zeroizing<Vec<u8>>, Pkcs11Error> {
-        // This finds out whether the PIN may be tried.
-        self.sign(&Hash::ZERO)?;
         let (session, label) =
             (self.uri.log_in(&self.pin)?, format!("{}-settings", self.uri.object));
         let template = [
@@ -245,22 +280,16 @@ impl Pkcs11Key {
 
     pub(crate) fn sign(&self, digest: &Hash) -> Result<[u8; 64], Pkcs11Error> {
         let mut connection = self.connection.lock();
-        match &*connection {
-            Connection::PinRejected => return Err(Pkcs11Error::Pin),
-            Connection::Open(session, key) => match self.sign_in(session, *key, digest) {
-                Ok(signature) => return Ok(signature),
-                Err(_) => *connection = Connection::Lost,
-            },
-            Connection::Lost => {}
+        if let Some((session, key)) = &*connection
+            && let Ok(signature) = self.sign_in(session, *key, digest)
+        {
+            return Ok(signature);
         }
-        let session = self.uri.log_in(&self.pin).inspect_err(|error| {
-            if matches!(error, Pkcs11Error::Pin) {
-                *connection = Connection::PinRejected;
-            }
-        })?;
+        *connection = None;
+        let session = self.uri.log_in(&self.pin)?;
         let key = self.uri.find(&session, ObjectClass::PRIVATE_KEY)?;
         let signature = self.sign_in(&session, key, digest);
-        *connection = Connection::Open(session, key);
+        *connection = Some((session, key));
         signature
     }
 

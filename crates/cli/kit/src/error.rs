@@ -3,6 +3,7 @@
 use kanjo_auth::AuthError;
 use kanjo_client::keys::KeyError;
 use kanjo_client::{BuildError, ClientError, CosignError};
+use kanjo_custody::pkcs11::Pkcs11Error;
 use kanjo_types::genesis::UnsupportedGenesis;
 use kanjo_types::{OrderId, TransactionId};
 use serde::{Deserialize, Serialize};
@@ -165,6 +166,10 @@ impl From<kanjo_custody::SigningKeyError> for CliError {
     fn from(error: kanjo_custody::SigningKeyError) -> Self {
         match error {
             kanjo_custody::SigningKeyError::File(error) => error.into(),
+            // The systemd units do not restart a service that exits with this code.
+            kanjo_custody::SigningKeyError::Pkcs11(
+                error @ (Pkcs11Error::Pin | Pkcs11Error::Locked),
+            ) => Self { exit: EXIT_USAGE, ..Self::new("pkcs11", error) },
             kanjo_custody::SigningKeyError::Pkcs11(error) => Self::new("pkcs11", error),
         }
     }

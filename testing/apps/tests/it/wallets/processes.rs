@@ -87,7 +87,9 @@ fn a_key_in_a_token_signs_within_limits_that_survive_a_crash() {
     let bank = Bank::create(Some(&uri));
     let api = &bank.dev.api;
     assert!(refusal(&mut bank.command(&format!("key new {uri}"))).contains("already has"));
-    assert!(refusal(bank.serve_command("a", api).env("KANJO_PASSPHRASE", "wrong")).contains("PIN"));
+    let wrong = bank.serve_command("a", api).env("KANJO_PASSPHRASE", "wrong").output().unwrap();
+    assert!(String::from_utf8_lossy(&wrong.stdout).contains("PIN"), "{wrong:?}");
+    assert_eq!(wrong.status.code(), Some(2), "systemd would try the PIN again");
     assert!(!bank.dev.dir.path().join("a/signing-key.json").exists());
     let (process, app) = bank.serve("a", api);
     assert!(refusal(&mut bank.serve_command("a", api)).contains("another Wallets Manager"));
