@@ -9,7 +9,7 @@ use kanjo_integrity::evidence::{self, EvidenceError, TrustAnchor};
 use kanjo_integrity::rules::Refusal;
 use kanjo_integrity::signing::NodeIdentity;
 use kanjo_integrity::tpm::command;
-use kanjo_integrity::tpm::{Address, Quote, QuoteError, Tpm, TpmError, verify_quote};
+use kanjo_integrity::tpm::{Address, Quote, QuoteError, Tpm, TpmError, Transport, verify_quote};
 use kanjo_store::slots::SlotError;
 use kanjo_testing::{Swtpm, copy_dir};
 use std::fs;
@@ -197,6 +197,47 @@ fn a_guard_restored_from_an_old_copy_is_refused_by_the_tpm() {
         panic!("{refused}");
     };
     assert_eq!(record + 1, attestor);
+}
+
+#[test]
+fn a_busy_ledger_does_not_wear_the_counter_but_a_start_and_a_stop_advance_it() {
+    let (state, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, swtpm) = (home.path().join("sentinel"), Swtpm::start(state.path()).unwrap());
+    let counter_sync_heights = NonZeroU64::new(2).unwrap();
+    directory::init(&dir, &Settings { counter_sync_heights, ..settings(&swtpm) }).unwrap();
+    let node = NodeIdentity { chain: chain(), certificate: hash(1), measurement: hash(2) };
+    let count = || Tpm::open(&address(&swtpm)).unwrap().read_counter(COUNTER_INDEX).unwrap();
+    let (before, mut opened) = (count(), open(&dir, None).unwrap());
+    for height in 1..=20 {
+        opened.signing.votes(&node, 0, &[vote(height, 1)]).unwrap();
+    }
+    opened.signing.close().unwrap();
+    assert_eq!(count(), before + 2);
+}
+
+/// A TPM that answers `TPM_RC_NV_RATE` to its first increments.
+struct Throttled(Box<dyn Transport>, std::ops::Range<u32>);
+
+impl Transport for Throttled {
+    fn transact(&mut self, command: &[u8]) -> Result<Vec<u8>, TpmError> {
+        const NV_INCREMENT: [u8; 4] = [0, 0, 1, 0x34];
+        match command[6..10] == NV_INCREMENT && self.1.next().is_some() {
+            true => Ok(hex::decode("80010000000a00000920").unwrap()),
+            false => self.0.transact(command),
+        }
+    }
+}
+
+#[test]
+fn a_write_waits_while_the_tpm_protects_its_flash() {
+    let state = tempfile::tempdir().unwrap();
+    let swtpm = Swtpm::start(state.path()).unwrap();
+    let mut attestor = Tpm2Attestor::open(&address(&swtpm), COUNTER_INDEX, REGISTERS).unwrap();
+    let before = attestor.count().unwrap();
+    drop(attestor);
+    let throttled = Throttled(address(&swtpm).connect().unwrap(), 0..7);
+    let mut tpm = Tpm::start(Box::new(throttled)).unwrap();
+    assert_eq!(tpm.increment(COUNTER_INDEX).unwrap(), before + 1);
 }
 
 #[test]

@@ -107,6 +107,9 @@ pub enum GuardError {
     Stopped(String),
 }
 
+/// A number of signed heights that makes the next increment durable at once.
+const FORCED: u64 = u64::MAX;
+
 /// The double-sign guard; see the module documentation.
 pub struct Guard {
     state: GuardState,
@@ -209,10 +212,9 @@ impl Guard {
     /// Fails on an attestor or I/O error.
     pub fn enter_epoch(&mut self, epoch: u64) -> Result<(), GuardError> {
         // Advance the counter durably, so that no earlier copy of the record can undo this.
-        let weight = self.counter_sync_heights.get();
         self.update(|state| {
             state.enter_epoch(epoch);
-            Ok(weight)
+            Ok(FORCED)
         })
     }
 
@@ -271,7 +273,10 @@ impl Guard {
 
     fn persist(&mut self, mut next: GuardState) -> Result<(), GuardError> {
         let unsynced_max = self.attestor.unsynced_max();
-        let is_due = next.signed_since >= self.counter_sync_heights.get();
+        // Whoever has chosen to count every batch has accepted the wear.
+        let may_wait = self.counter_sync_heights > NonZeroU64::MIN && next.signed_since < FORCED;
+        let is_due = next.signed_since >= self.counter_sync_heights.get()
+            && !(may_wait && self.attestor.needs_rest());
         let count = match unsynced_max {
             _ if is_due => Increment::Durable,
             0 => Increment::Skip,
@@ -291,7 +296,7 @@ impl Guard {
 
     fn advance_durably(&mut self) -> Result<(), GuardError> {
         let mut next = self.state.clone();
-        next.signed_since = self.counter_sync_heights.get();
+        next.signed_since = FORCED;
         let result = self.persist(next);
         self.stop_on_error(result)
     }

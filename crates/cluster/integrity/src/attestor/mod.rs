@@ -94,6 +94,11 @@ pub trait Attestor: Send {
     /// After an error it is unknown whether the counter was incremented.
     fn advance(&mut self) -> Result<u64, AttestorError>;
 
+    /// Returns whether an increment that can wait would wear the device too fast.
+    fn needs_rest(&self) -> bool {
+        false
+    }
+
     /// Returns the maximum number of consecutive [`Attestor::advance_unsynced`] calls, or 0 if they
     /// are not supported, as with a TPM.
     fn unsynced_max(&self) -> u64 {

@@ -9,11 +9,15 @@ use super::{Attestation, Attestor, AttestorError, AttestorKind};
 use crate::tpm::quote::Pcrs;
 use crate::tpm::{Address, AttestationKey, Tpm};
 use kanjo_types::Hash;
+use std::time::{Duration, Instant};
 
 /// Default NV index of the counter, in the range reserved for the TPM's owner.
 pub const COUNTER_INDEX: u32 = 0x0180_4b4a;
 /// Default PCRs to quote: firmware, option ROMs, boot loader and Secure Boot state.
 pub const REGISTERS: u32 = 1 | 1 << 2 | 1 << 4 | 1 << 7;
+
+/// The least time between two increments that can wait: at most 52,560 writes of the flash a year.
+const REST: Duration = Duration::from_secs(600);
 
 /// A TPM-backed attestor; see the module documentation.
 pub struct Tpm2Attestor {
@@ -21,6 +25,7 @@ pub struct Tpm2Attestor {
     index: u32,
     registers: u32,
     key: AttestationKey,
+    advanced_at: Option<Instant>,
 }
 
 impl Tpm2Attestor {
@@ -33,7 +38,7 @@ impl Tpm2Attestor {
         let (handle, key) = tpm.attestation_key()?;
         tpm.flush(handle)?;
         tpm.open_counter(index)?;
-        Ok(Self { tpm, index, registers, key })
+        Ok(Self { tpm, index, registers, key, advanced_at: None })
     }
 
     /// Returns the attestation key, which verifiers pin.
@@ -61,7 +66,12 @@ impl Attestor for Tpm2Attestor {
     }
 
     fn advance(&mut self) -> Result<u64, AttestorError> {
+        self.advanced_at = Some(Instant::now());
         Ok(self.tpm.increment(self.index)?)
+    }
+
+    fn needs_rest(&self) -> bool {
+        self.advanced_at.is_some_and(|at| at.elapsed() < REST)
     }
 
     /// Loads the key for each quote and flushes it afterwards, because a TPM has only three slots.

@@ -5,9 +5,10 @@ use super::quote::{AttestationKey, PCR_COUNT, Pcrs, Quote};
 use super::transport::{Address, Transport};
 use super::wire::{Reader, response};
 use super::{TpmError, wire};
+use kanjo_runtime::backoff::Backoff;
 use kanjo_types::Hash;
 use std::thread::sleep;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const RC_INITIALIZED: u32 = 0x100;
 const RC_FAILURE: u32 = 0x101;
@@ -15,12 +16,12 @@ const RC_FAILURE: u32 = 0x101;
 const RC_NO_INDEX: u32 = 0x18b;
 /// TPM_RC_NV_UNINITIALIZED: the counter has never been incremented.
 const RC_NV_UNINITIALIZED: u32 = 0x14a;
-/// Retryable codes: TPM_RC_YIELDED, TPM_RC_TESTING, TPM_RC_RETRY and TPM_RC_NV_RATE (wear
-/// protection).
-const RC_RETRYABLE: [u32; 4] = [0x908, 0x90a, 0x922, 0x920];
-
-const TRIES_MAX: u32 = 50;
-const RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Codes with which a TPM asks for a retry: TPM_RC_YIELDED, TPM_RC_TESTING, TPM_RC_RETRY,
+/// TPM_RC_NV_RATE and TPM_RC_NV_UNAVAILABLE.
+const RC_RETRYABLE: [u32; 5] = [0x908, 0x90a, 0x922, 0x920, 0x923];
+/// How long a busy TPM is waited for. One that protects its flash can refuse writes for minutes.
+const BUSY_TIME_MAX: Duration = Duration::from_secs(900);
+const BUSY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// A connection to a started TPM.
 pub struct Tpm {
@@ -80,7 +81,8 @@ impl Tpm {
         command: &[u8],
         makes_handle: bool,
     ) -> Result<(Option<u32>, Vec<u8>), TpmError> {
-        for _ in 0..TRIES_MAX {
+        let (start, mut backoff) = (Instant::now(), BUSY_BACKOFF);
+        while start.elapsed() < BUSY_TIME_MAX {
             let answer = self.transact(command)?;
             let wire::Response { code, handle, parameters } = response(&answer, makes_handle)?;
             if code == 0 {
@@ -89,7 +91,7 @@ impl Tpm {
             if !RC_RETRYABLE.contains(&code) {
                 return Err(TpmError::Refused { command: name, code });
             }
-            sleep(RETRY_DELAY);
+            sleep(backoff.next_delay());
         }
         Err(TpmError::Busy(name))
     }
