@@ -1,13 +1,12 @@
 //! Client-side TLS for the PostgreSQL wire protocol, implementing the [`tokio_postgres`] traits.
 
-use crate::tls::{TlsError, certificates, end_point, provider};
+use crate::tls::{ALPN, TlsError, certificates, end_point, provider};
+use crate::verifier::ServerVerifier;
 use kanjo_auth::files::Reloading;
 use pgwire::tokio::tokio_rustls::client::TlsStream;
 use pgwire::tokio::tokio_rustls::{Connect, TlsConnector, rustls};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
@@ -33,14 +32,7 @@ impl ClientTls {
     /// # Errors
     /// Returns [`TlsError`] if the TLS configuration cannot be built.
     pub fn unverified() -> Result<Self, TlsError> {
-        let provider = provider();
-        let any = Arc::new(AnyCertificate(Arc::clone(&provider)));
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(any)
-            .with_no_client_auth();
-        Ok(Self(Trust::Any(Arc::new(config))))
+        Ok(Self(Trust::Any(config(ServerVerifier::any())?)))
     }
 
     /// Creates a configuration that verifies the server's name and certificate against the CA
@@ -54,57 +46,18 @@ impl ClientTls {
     }
 
     fn read([authorities]: &[PathBuf; 1]) -> Result<Arc<ClientConfig>, TlsError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(authorities)? {
-            roots.add(certificate)?;
-        }
-        let config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Arc::new(config))
+        config(ServerVerifier::trusting(certificates(authorities)?)?)
     }
 }
 
-/// A verifier that accepts any certificate, but still checks that the server holds its private key.
-#[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for AnyCertificate {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
+fn config(verifier: ServerVerifier) -> Result<Arc<ClientConfig>, TlsError> {
+    let mut config = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
+        .with_no_client_auth();
+    config.alpn_protocols = vec![ALPN.to_vec()];
+    Ok(Arc::new(config))
 }
 
 /// The TLS connector for a single connection.

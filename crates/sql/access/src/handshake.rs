@@ -19,7 +19,7 @@ use crate::message::{BadMessage, FIRST_BYTES_MAX, StartupRequest};
 use crate::outgoing::Outgoing;
 use crate::roles::{RoleEntry, RoleFile, RolesError, Verifier};
 use crate::throttle::Throttle;
-use crate::tls::Tls;
+use crate::tls::{ALPN, Tls};
 use bytes::{Buf as _, BytesMut};
 use kanjo_auth::files::FileVersion;
 use kanjo_auth::{AuthDir, Credentials};
@@ -46,6 +46,9 @@ const SCRAM: &str = "SCRAM-SHA-256";
 const SCRAM_PLUS: &str = "SCRAM-SHA-256-PLUS";
 /// Maximum number of encryption requests that are answered before the startup message.
 const ENCRYPTION_REQUESTS_MAX: usize = 4;
+
+/// The first byte of a TLS handshake. No startup message is long enough to start with it.
+const TLS_HANDSHAKE: u8 = 0x16;
 
 /// A byte stream, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -371,8 +374,7 @@ impl Authenticator {
         has_key: impl Fn(&str) -> bool,
     ) -> Option<StartupOutcome> {
         let address = socket.peer_addr().ok()?;
-        let mut stream: Box<dyn Stream> = Box::new(socket);
-        let mut binding = None;
+        let (mut stream, mut binding) = self.accept_direct_tls(socket).await?;
         let begun = self.negotiate(&mut stream, &mut binding).await;
         let is_encrypted = binding.is_some();
         let startup = match begun {
@@ -405,6 +407,24 @@ impl Authenticator {
                 None
             }
         }
+    }
+
+    /// Accepts a client that begins with the TLS handshake, as with `sslnegotiation=direct`. Any
+    /// other gets its stream back, without a binding.
+    async fn accept_direct_tls(
+        &self,
+        socket: TcpStream,
+    ) -> Option<(Box<dyn Stream>, Option<ScramServerAuth>)> {
+        let mut start = [0];
+        socket.peek(&mut start).await.ok()?;
+        let Some(tls) = self.tls.as_ref().filter(|_| start == [TLS_HANDSHAKE]) else {
+            return Some((Box::new(socket), None));
+        };
+        let identity = tls.current();
+        let stream = identity.acceptor.accept(socket).await.ok()?;
+        // As in PostgreSQL, so that the client of another protocol cannot be redirected here.
+        let is_ours = stream.get_ref().1.alpn_protocol() == Some(ALPN);
+        is_ours.then(|| (Box::new(stream) as Box<dyn Stream>, Some(identity.scram)))
     }
 
     /// Upgrades to TLS if the client requests it, and returns the first other message. `binding`

@@ -20,5 +20,6 @@ pub mod removal;
 pub mod roles;
 mod throttle;
 pub mod tls;
+mod verifier;
 
 pub use kanjo_auth::audit;

@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use x509_certificate::{SignatureAlgorithm, X509Certificate};
 
+/// The name of PostgreSQL's protocol in a TLS handshake.
+pub(crate) const ALPN: &[u8] = b"postgresql";
+
 /// TLS cannot be configured.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -94,10 +97,11 @@ impl Identity {
         let chain = certificates(certificate)?;
         let secret = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
             .map_err(|error| TlsError::file(key, error))?;
-        let config = ServerConfig::builder_with_provider(provider())
+        let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])?
             .with_no_client_auth()
             .with_single_cert(chain, secret)?;
+        config.alpn_protocols = vec![ALPN.to_vec()];
         let pem = read_pem(certificate)?;
         let mut scram = ScramServerAuth::new();
         if scram.configure_certificate(&pem).is_err() {

@@ -208,6 +208,15 @@ async fn logins_use_channel_binding() {
 }
 
 #[tokio::test]
+async fn a_client_may_begin_with_the_tls_handshake() {
+    let server = server(true, true).await;
+    let mut config = server.config("shop", "correct horse");
+    config.ssl_mode(SslMode::Require).channel_binding(ChannelBinding::Require);
+    config.ssl_negotiation(tokio_postgres::config::SslNegotiation::Direct);
+    assert!(config.connect(ClientTls::unverified().unwrap()).await.is_ok());
+}
+
+#[tokio::test]
 async fn server_and_client_follow_a_renewed_certificate() {
     let server = server(true, true).await;
     let path = |name: &str| server.dir.path().join(name);
