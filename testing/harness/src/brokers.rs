@@ -88,6 +88,15 @@ impl Rabbit {
         });
     }
 
+    /// Sets what the user `relay` may configure, write and read, as regular expressions.
+    pub fn permit(&self, dir: &Path, patterns: [&str; 3]) {
+        let mut command = Command::new("rabbitmqctl");
+        command.env("HOME", dir).env("ERL_EPMD_PORT", self.mapper_port.to_string());
+        command.args(["--node", "test@localhost", "set_permissions", "relay"]).args(patterns);
+        let output = command.output().expect("rabbitmqctl runs");
+        assert!(output.status.success(), "{output:?}");
+    }
+
     /// Sends a signal such as `-KILL` to the server.
     pub fn signal(&self, name: &str) {
         signal(name, self.server.as_ref().expect("it runs").pid());

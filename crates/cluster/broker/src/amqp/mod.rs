@@ -12,10 +12,11 @@ use lapin::options::{
     BasicConsumeOptions, BasicPublishOptions, ExchangeDeclareOptions, QueueDeclareOptions,
 };
 use lapin::protocol::constants::REPLY_SUCCESS;
+use lapin::protocol::{AMQPErrorKind, AMQPSoftError};
 use lapin::types::{AMQPValue, FieldTable};
 use lapin::uri::{AMQPUri, AMQPUserInfo};
 use lapin::{AsyncTcpStream, BasicProperties, Channel, Confirmation, Consumer};
-use lapin::{ConnectionProperties, ExchangeKind};
+use lapin::{ConnectionProperties, ErrorKind, ExchangeKind};
 use socket::SocketGuard;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,10 @@ const HEARTBEAT_S: u16 = 10;
 const QUEUE_BYTES_MAX: i64 = 32 << 20;
 /// Size of the fixed fields in a delivery's method and header frames, and in its body frame.
 const FRAMING_BYTES: (usize, usize) = (46, 8);
+
+/// The properties, as RabbitMQ quotes them, in which an existing exchange or queue must not differ:
+/// messages could be lost or misrouted.
+const UNFIT_PROPERTIES: [&str; 4] = ["'durable'", "'auto_delete'", "'type'", "'internal'"];
 
 /// The settings of a connection.
 pub struct Connector {
@@ -96,14 +101,77 @@ impl Connector {
         )
         .await?;
         let channel = connection.create_channel().await?;
-        let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
-        let (kind, none) = (ExchangeKind::Topic, FieldTable::default());
-        channel.exchange_declare(exchange.into(), kind, durable, none).await?;
-        Ok(Connection { channel, connection, socket })
+        let mut connection = Connection { channel, connection, socket };
+        let declare = async |channel: Channel, passive| {
+            let options = ExchangeDeclareOptions { durable: true, passive, ..Default::default() };
+            let (kind, none) = (ExchangeKind::Topic, FieldTable::default());
+            channel.exchange_declare(exchange.into(), kind, options, none).await
+        };
+        connection.ensure(declare).await?;
+        Ok(connection)
+    }
+}
+
+/// Returns whether a broker has refused a declaration only because its administrator has set the
+/// thing up: the user may not configure it, or it has other arguments, as a quorum queue does.
+fn is_administered(error: &lapin::Error) -> bool {
+    let ErrorKind::ProtocolError(error) = error.kind() else { return false };
+    let is_unfit = UNFIT_PROPERTIES.iter().any(|it| error.get_message().as_str().contains(it));
+    match error.kind() {
+        AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) => true,
+        AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED) => !is_unfit,
+        _ => false,
     }
 }
 
 impl Connection {
+    /// Runs `declare`, or else makes do with what an administrator has declared. It then calls
+    /// `declare` with `true`, which must only check that the thing exists.
+    async fn ensure<F: Future<Output = lapin::Result<()>>>(
+        &mut self,
+        declare: impl Fn(Channel, bool) -> F,
+    ) -> lapin::Result<()> {
+        let refusal = match declare(self.channel.clone(), false).await {
+            Err(error) if is_administered(&error) => error,
+            declared => return declared,
+        };
+        // A refusal closes its channel. Some brokers refuse the check too, which tells nothing.
+        let checked = declare(self.connection.create_channel().await?, true).await;
+        if checked.is_err_and(|error| !is_administered(&error)) {
+            return Err(refusal);
+        }
+        tracing::info!(%refusal, "using what the broker's administrator has declared");
+        self.channel = self.connection.create_channel().await?;
+        Ok(())
+    }
+
+    /// Makes sure that a durable queue exists, and binds it to `key` if the user may do so. A new
+    /// one gets `arguments`.
+    ///
+    /// # Errors
+    /// Fails if the queue is missing and cannot be declared, or is not durable.
+    pub async fn ensure_queue(
+        &mut self,
+        queue: &str,
+        arguments: &FieldTable,
+        (exchange, key): (&str, &str),
+    ) -> lapin::Result<()> {
+        let declare = async |channel: Channel, passive| {
+            let options = QueueDeclareOptions { durable: true, passive, ..Default::default() };
+            channel.queue_declare(queue.into(), options, arguments.clone()).await.map(drop)
+        };
+        self.ensure(declare).await?;
+        let bind = async |channel: Channel, is_check: bool| match is_check {
+            // AMQP cannot ask whether a binding exists.
+            true => Ok(()),
+            false => {
+                let (options, none) = Default::default();
+                channel.queue_bind(queue.into(), exchange.into(), key.into(), options, none).await
+            }
+        };
+        self.ensure(bind).await
+    }
+
     /// Records that this many received bytes have been processed. The connection fails once 64 MiB
     /// are unaccounted for.
     pub fn release(&self, bytes: usize) {
@@ -133,21 +201,27 @@ impl Publisher {
         deliveries: mpsc::Sender<Delivery>,
         task: &mut ReadTask,
     ) -> Result<Self, BrokerError> {
-        let connection = Arc::new(connector.connect("kanjo-node", exchange).await?);
-        let (channel, is_durable) = (connection.channel.clone(), subscription.is_durable());
+        let mut connection = connector.connect("kanjo-node", exchange).await?;
+        let (is_durable, key) = (subscription.is_durable(), subscription.filter('.', '*'));
         let (mut limits, none) = (FieldTable::default(), FieldTable::default);
         limits.insert("x-max-length-bytes".into(), AMQPValue::LongLongInt(QUEUE_BYTES_MAX));
         limits.insert("x-overflow".into(), AMQPValue::LongString("reject-publish".into()));
-        // The broker names a member's queue, because that of its last connection may still exist.
-        let name = if is_durable { format!("{exchange}.transactions") } else { String::new() };
-        let (durable, exclusive) = (is_durable, !is_durable);
-        let options = QueueDeclareOptions { durable, exclusive, ..Default::default() };
-        let queue = channel.queue_declare(name.into(), options, limits).await?.name().clone();
-        let key = subscription.filter('.', '*').into();
-        channel.queue_bind(queue.clone(), exchange.into(), key, Default::default(), none()).await?;
-        if is_durable {
-            channel.basic_qos(WINDOW, Default::default()).await?;
-        }
+        let queue = if is_durable {
+            let name = format!("{exchange}.transactions");
+            connection.ensure_queue(&name, &limits, (exchange, &key)).await?;
+            connection.channel.basic_qos(WINDOW, Default::default()).await?;
+            name.into()
+        } else {
+            // The broker names a member's queue, because that of its last connection may exist.
+            let (channel, key) = (&connection.channel, key.into());
+            let options = QueueDeclareOptions { exclusive: true, ..Default::default() };
+            let name = channel.queue_declare("".into(), options, limits).await?.name().clone();
+            channel
+                .queue_bind(name.clone(), exchange.into(), key, Default::default(), none())
+                .await?;
+            name
+        };
+        let (channel, connection) = (connection.channel.clone(), Arc::new(connection));
         let options = BasicConsumeOptions { no_ack: !is_durable, ..Default::default() };
         let consumer = channel.basic_consume(queue, "".into(), options, none()).await?;
         task.spawn(read(connection.clone(), consumer, deliveries));

@@ -9,7 +9,7 @@ use crate::error::Failure;
 use crate::message::Message;
 use kanjo_broker::Address;
 use kanjo_broker::amqp::{Connection, Connector, PERSISTENT};
-use lapin::options::{BasicPublishOptions, QueueDeclareOptions};
+use lapin::options::BasicPublishOptions;
 use lapin::types::FieldTable;
 use lapin::{BasicProperties, Confirmation};
 
@@ -44,17 +44,12 @@ impl Amqp {
     }
 
     async fn open(&self) -> lapin::Result<Connection> {
-        let connection = self.connector.connect("kanjo-events", &self.options.exchange).await?;
-        let channel = &connection.channel;
-        channel.confirm_select(Default::default()).await?;
-        let (exchange, none) = (|| self.options.exchange.as_str().into(), FieldTable::default);
-        if let Some(queue) = self.options.queue.as_deref() {
-            let durable = QueueDeclareOptions { durable: true, ..Default::default() };
-            channel.queue_declare(queue.into(), durable, none()).await?;
-            channel
-                .queue_bind(queue.into(), exchange(), "#".into(), Default::default(), none())
-                .await?;
+        let AmqpOptions { exchange, queue } = &self.options;
+        let mut connection = self.connector.connect("kanjo-events", exchange).await?;
+        if let Some(queue) = queue {
+            connection.ensure_queue(queue, &FieldTable::default(), (exchange, "#")).await?;
         }
+        connection.channel.confirm_select(Default::default()).await?;
         Ok(connection)
     }
 
