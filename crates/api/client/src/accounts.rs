@@ -3,9 +3,11 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use kanjo_api::BalanceView;
-use kanjo_api::accounts::{AccountQuery, UserPage, WalletOwner, WalletPage};
+use kanjo_api::accounts::{
+    ACCOUNTS_PAGE_MAX, AccountQuery, UserPage, UserSummary, WalletOwner, WalletPage,
+};
 use kanjo_api::payee_name::{PAYEE_NAMES_PATH, PayeeName, PayeeNameOpening, PublishedName};
-use kanjo_types::{TokenId, WalletId};
+use kanjo_types::{TokenId, UserId, WalletId};
 
 impl Client {
     /// Fetches a wallet's balance in one token, which the token's officers may read too.
@@ -54,6 +56,27 @@ impl Client {
     /// Any [`ClientError`].
     pub fn users(&self, query: &AccountQuery) -> Result<UserPage, ClientError> {
         self.transport.get_json(&format!("/v1/users?{}", query_string(query, "sponsor")))
+    }
+
+    /// Passes every user to `visit`, or those that `sponsor` has registered.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn each_user(
+        &self,
+        sponsor: Option<UserId>,
+        mut visit: impl FnMut(UserSummary),
+    ) -> Result<(), ClientError> {
+        let limit = Some(ACCOUNTS_PAGE_MAX);
+        let mut query = AccountQuery { parent: sponsor, limit, ..AccountQuery::default() };
+        loop {
+            let page = self.users(&query)?;
+            page.users.into_iter().for_each(&mut visit);
+            query.cursor = page.next_cursor;
+            if query.cursor.is_none() {
+                return Ok(());
+            }
+        }
     }
 
     /// Fetches a page of the wallets that match `query`.

@@ -122,6 +122,9 @@ pub(crate) struct RequestBody<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
+/// Number of connections that are kept after a burst of requests, which spares the next its TLS
+/// handshakes. A node allows a client twice as many.
+const IDLE_CONNECTIONS_MAX: usize = 256;
 /// The longest `Retry-After` that is waited for. A longer one is returned as an error.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
@@ -226,8 +229,8 @@ pub fn http_agent(tls: kanjo_auth::rustls::ClientConfig, connect_timeout: Durati
         .http_status_as_error(false)
         .max_redirects(0)
         .timeout_connect(Some(connect_timeout))
-        .max_idle_connections(64)
-        .max_idle_connections_per_host(64)
+        .max_idle_connections(IDLE_CONNECTIONS_MAX)
+        .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
         .user_agent(concat!("kanjo-client/", env!("CARGO_PKG_VERSION")))
         .proxy(None)
         .build();

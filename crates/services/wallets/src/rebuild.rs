@@ -5,7 +5,6 @@
 //! quota an operator has lifted.
 
 use crate::directory::Settings;
-use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
 use kanjo_client::{Client, ClientError, Optional as _, Page};
 use kanjo_types::quota::{QUOTA_MAX, Resource};
 use kanjo_types::record::{RowKey, Table};
@@ -33,28 +32,11 @@ pub struct Ancestry {
     abandoned: BTreeSet<UserId>,
 }
 
-fn each_user(
-    client: &Client,
-    sponsor: Option<UserId>,
-    mut visit: impl FnMut(UserSummary),
-) -> Result<(), ClientError> {
-    let limit = Some(ACCOUNTS_PAGE_MAX);
-    let mut query = AccountQuery { parent: sponsor, limit, ..AccountQuery::default() };
-    loop {
-        let page = client.users(&query)?;
-        page.users.into_iter().for_each(&mut visit);
-        query.cursor = page.next_cursor;
-        if query.cursor.is_none() {
-            return Ok(());
-        }
-    }
-}
-
 /// Returns the user of the manager that has changed to `access`, if there is one.
 fn rotated_manager(client: &Client, access: &Access) -> Result<Option<UserId>, RebuildError> {
     // A manager's customers have its key too. Their sponsors are collected, as they are few.
     let mut sponsors = BTreeSet::new();
-    each_user(client, None, |user| {
+    client.each_user(None, |user| {
         if user.access == *access {
             sponsors.insert(user.sponsor);
         }
@@ -66,7 +48,7 @@ fn rotated_manager(client: &Client, access: &Access) -> Result<Option<UserId>, R
             continue;
         }
         let mut candidates = Vec::new();
-        each_user(client, Some(sponsor), |user| {
+        client.each_user(Some(sponsor), |user| {
             candidates.extend((user.access == *access && user.version > 1).then_some(user.id));
         })?;
         for id in candidates {
@@ -122,9 +104,8 @@ impl Ancestry {
             return Err(RebuildError::NoFirstKey(user));
         }
         let mut abandoned = BTreeSet::new();
-        each_user(client, Some(user), |it| {
-            abandoned.extend((it.access != access).then_some(it.id))
-        })?;
+        client
+            .each_user(Some(user), |it| abandoned.extend((it.access != access).then_some(it.id)))?;
         Ok(Self { former_keys, abandoned })
     }
 
