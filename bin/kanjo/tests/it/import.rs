@@ -143,7 +143,7 @@ fn a_bank_export_loads_with_mapped_columns_and_a_dry_run_shows_its_rows() {
 }
 
 #[test]
-fn an_id_is_refused_if_a_customer_has_it_with_a_space() {
+fn an_id_that_looks_like_another_is_refused() {
     let fixture = with_books(&["manager"], "");
     let label = json!({
         "type": "label", "target": { "user": fixture.json("user show manager")["id"] },
@@ -151,9 +151,11 @@ fn an_id_is_refused_if_a_customer_has_it_with_a_space() {
     });
     submit(&fixture, "manager", json!([label]));
     let balances = "account,date,balance\n\"M-20 \",2024-01-02,64";
-    write(&fixture, [b"external_id\nM-20", balances.as_bytes(), b"date,account,amount"]);
+    let customers = "external_id\nM-20\nSch\u{e4}fer\nScha\u{308}fer";
+    write(&fixture, [customers, balances, "date,account,amount"].map(str::as_bytes));
     let problems = failing(&fixture, &format!("{FILES} --as manager --dry-run"))["problems"].take();
     assert!(id(&problems[0], "reason").contains("the customer \"M-20 \""), "{problems}");
+    assert!(id(&problems[1], "reason").contains("otherwise than those of c.csv:3"), "{problems}");
 }
 
 #[test]

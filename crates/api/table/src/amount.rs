@@ -195,7 +195,10 @@ pub(crate) fn parse(
     };
     let (whole, fraction) = spelling.digits(mark).ok_or(CellFault::NotAmount)?;
     if !spelling.currency.is_empty() {
-        check_currency(spelling.currency, unit)?;
+        // A longer word is a remark, such as "about", unless it is the token's symbol.
+        let is_word = spelling.currency.len() > 3;
+        check_currency(spelling.currency, unit)
+            .map_err(|fault| if is_word { CellFault::NotAmount } else { fault })?;
     }
     let (fraction, places) = (fraction.trim_end_matches('0'), usize::from(unit.decimals));
     if fraction.len() > places {

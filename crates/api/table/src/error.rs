@@ -100,6 +100,9 @@ pub enum Fault {
     /// A row has a value beyond the header's columns.
     #[error("its cells do not match the header's columns: put a value with a separator in quotes")]
     Cells,
+    /// A row sums up others.
+    #[error("it is a row of totals: delete it")]
+    Totals,
     /// Two cells could be one amount with a comma.
     #[error("{0},{1} could be one amount or two cells: put the amount in quotes")]
     SplitAmount(String, String),

@@ -14,6 +14,9 @@ use std::cell::OnceCell;
 const FORMULA_ERRORS: [&str; 7] =
     ["#N/A", "#REF!", "#VALUE!", "#NAME?", "#DIV/0!", "#NUM!", "#NULL!"];
 
+/// The words with which a row of totals starts.
+const TOTALS: [&str; 6] = ["total", "totals", "grand total", "subtotal", "sum", "合計"];
+
 /// Where the cells of a column come from.
 #[derive(Clone, Copy)]
 enum Place<'a> {
@@ -28,6 +31,8 @@ pub struct Table<'a> {
     options: &'a Options,
     header: Header<'a>,
     columns: Vec<(&'static Column, Place<'a>)>,
+    /// The positions of the columns without which no row is valid.
+    needed: Vec<usize>,
     /// The positions of the amounts that a comma could split without any cell being missed.
     splittable: Vec<usize>,
     /// What the other cells show. It takes a pass over the file, so only an ambiguous one asks.
@@ -69,13 +74,14 @@ impl<'a> Table<'a> {
             Some((column, header.position(column.name).map(Place::At).or(filled)?))
         };
         let columns: Vec<_> = schema.columns.iter().filter_map(place).collect();
+        let needed: Vec<_> = header.needed(schema).collect();
         // A row may omit its last cells, so the shift after a split need not make it too long.
-        let may_be_short = header.needed(schema).all(|at| at + 1 < header.width());
+        let may_be_short = needed.iter().all(|at| at + 1 < header.width());
         let amounts = schema.columns.iter().filter(|it| it.content == Content::Amount);
         let amounts = amounts.filter_map(|it| header.position(it.name));
         let splittable = amounts.filter(|_| header.separator == b',' && may_be_short).collect();
         let (marks, orders) = Default::default();
-        Ok(Self { text, unit, options, header, columns, splittable, marks, orders })
+        Ok(Self { text, unit, options, header, columns, needed, splittable, marks, orders })
     }
 
     /// Returns the line of the header.
@@ -226,12 +232,17 @@ impl Row<'_> {
 
     /// Refuses a row whose cells a separator within a value may have shifted.
     fn check_cells(&self) -> Result<(), Fault> {
-        let (Table { header, unit, splittable, .. }, record) = (self.table, &self.record);
+        let (Table { header, unit, needed, splittable, .. }, record) = (self.table, &self.record);
         if record.has_split_quote() {
             return Err(Fault::SpaceBeforeQuote);
         }
         if header.has_stray_cell(record, self.table.options) {
             return Err(Fault::Cells);
+        }
+        let is_label =
+            |cell: &str| TOTALS.contains(&cell.trim_end_matches(':').to_lowercase().as_str());
+        if needed.iter().any(|at| record.cell(*at).is_empty()) && record.cells().any(is_label) {
+            return Err(Fault::Totals);
         }
         // Whoever writes an empty last cell has omitted none, so a split would show as one more.
         let count = record.cells.len();

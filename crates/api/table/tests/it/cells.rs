@@ -33,6 +33,7 @@ fn an_amount_with_one_meaning_is_read_in_any_spelling() {
         ("0.125", "!more than the currency's 2 decimal places"),
         ("€5", "!it is in EUR, but must be in USD"),
         ("5 GBP", "!it is in GBP"),
+        ("about 5", "!not an amount"),
         ("1.5E+03", "!has rounded"),
         (&"9".repeat(40), "!too large"),
     ] {

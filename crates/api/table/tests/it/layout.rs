@@ -55,6 +55,7 @@ fn a_message_names_the_cause_of_a_file_that_cannot_be_read() {
         ("to,amount,fee,Branch\n", "!unknown columns: 'fee', 'Branch'"),
         ("to,amount,date,Value Date\n", "!the column date occurs more than once"),
         ("Ann,1\nto,amount\nZoe,2\n", "!line 1: it is above the header on line 2"),
+        ("to,amount,note\nAnn,1\n,1,Total:\n", "!line 3: it is a row of totals"),
         ("to,amount\nAnn,1,500\n", "!line 2: its cells do not match"),
         ("to,amount,\nAnn,1,500\n", "!line 2: its cells do not match"),
         ("to,amount,note\nAnn,1,\"a\nBob,2,b\n", "!line 2: a quote is not closed"),

@@ -9,6 +9,7 @@
 
 mod batch;
 mod check;
+mod looks;
 mod plan;
 mod source;
 mod table;

@@ -2,12 +2,12 @@
 //! operations of the rest.
 
 use super::batch::{Batch, Part, Phase, divide, entries_of};
+use super::looks::Looks;
 use super::source::{Account, Entry, Source};
 use super::table::Problems;
 use kanjo_api::TokenView;
-use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, AccountQuery, UserSummary};
+use kanjo_api::accounts::UserSummary;
 use kanjo_api::books::BooksView;
-use kanjo_api::spreadsheet::trimmed;
 use kanjo_cli_kit::context::Session;
 use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::keyring::parties;
@@ -171,15 +171,10 @@ impl Plan {
                     .is_some_and(|it| *it != self.books.default_category),
             });
         }
-        let mut query = AccountQuery { limit: Some(ACCOUNTS_PAGE_MAX), ..AccountQuery::default() };
-        loop {
-            let page = self.client.users(&query)?;
-            page.users.iter().for_each(|user| self.match_user(user, &own_keys, problems));
-            query.cursor = page.next_cursor;
-            if query.cursor.is_none() {
-                break;
-            }
-        }
+        let looks = Looks::of(&self.source, problems);
+        session
+            .client
+            .each_user(None, |user| self.match_user(&user, &own_keys, &looks, problems))?;
         self.source.names = HashMap::new();
         for (account, target) in self.source.accounts.iter().zip(&mut self.targets) {
             if target.presence == Presence::Unknown
@@ -201,21 +196,21 @@ impl Plan {
         &mut self,
         user: &UserSummary,
         own_keys: &HashMap<UserId, usize>,
+        looks: &Looks,
         problems: &mut Problems,
     ) {
         let label = user.label.as_ref().filter(|it| it.namespace == self.sponsor);
         let external_id = label.and_then(|it| it.external_id.as_deref());
         let index = external_id.and_then(|it| self.source.names.get(it)).copied();
-        // Version 0.1.0 gave such ids, and a cell cannot tell them from the id without the space.
-        if let Some(padded) = external_id.filter(|it| trimmed(it) != *it)
-            && let Some(alike) = self.source.names.get(trimmed(padded))
+        if let Some((id, alike)) =
+            external_id.and_then(|it| Some((it, looks.alike(&self.source, it)?)))
         {
             let reason = format!(
-                "it could also mean the customer {padded:?}, whose user is {}; name the right \
-                 one by its wallet's id",
+                "it looks the same as the customer {id:?}, who has another space or accent; name \
+                 the right one by its wallet's id (that user is {})",
                 user.id
             );
-            problems.add(self.account(*alike).0.origin, reason);
+            problems.add(alike.origin, reason);
         }
         if let Some(other) = own_keys.get(&user.id).filter(|it| Some(**it) != index) {
             let reason = format!("its public key already belongs to the user {}", user.id);
