@@ -50,8 +50,11 @@ impl<'a> Spelling<'a> {
         let bracketed = text.strip_prefix('(').and_then(|it| it.strip_suffix(')'));
         let text = bracketed.unwrap_or(text);
         let start = text.find(|it: char| it.is_ascii_digit() || it == '.' || it == ',')?;
-        let end = text.rfind(|it: char| it.is_ascii_digit() || it == '.')? + 1;
+        let end = text.rfind(|it: char| it.is_ascii_digit() || it == '.' || it == ',')? + 1;
         let (before, number, after) = (text.get(..start)?, text.get(start..end)?, text.get(end..)?);
+        // A dash right after the mark stands for no cents, as in the Swiss 1'500.-
+        let after =
+            if number.ends_with(['.', ',']) { after.trim_start_matches(MINUS) } else { after };
         let is_sign = |it: char| it == '+' || MINUS.contains(&it);
         // An accounting format puts the brackets after the currency: $ (250.00)
         let inner = before.trim_end().strip_suffix('(').zip(after.strip_prefix(')'));
@@ -178,6 +181,11 @@ pub(crate) fn parse(
     marks: Marks<impl FnOnce() -> Vec<DecimalMark>>,
 ) -> Result<SignedAmount, CellFault> {
     let text = narrowed(cell);
+    // An accounting format shows zero as a dash: $ -
+    let dashless = text.strip_suffix('-').map(str::trim_end);
+    if dashless.is_some_and(|it| it.is_empty() || check_currency(it, unit).is_ok()) {
+        return Ok(SignedAmount::default());
+    }
     let spelling = Spelling::of(&text).ok_or(CellFault::NotAmount)?;
     let written = spelling.number.chars().find(|it| matches!(it, '.' | ',')).map(DecimalMark::of);
     let mark = match (marks.given, written) {
@@ -193,7 +201,8 @@ pub(crate) fn parse(
             None => marks.choose(written, unit.decimals).ok_or(CellFault::AmbiguousAmount)?,
         },
     };
-    let (whole, fraction) = spelling.digits(mark).ok_or(CellFault::NotAmount)?;
+    let unread = if spelling.is_number() { CellFault::OtherMark } else { CellFault::NotAmount };
+    let (whole, fraction) = spelling.digits(mark).ok_or(unread)?;
     if !spelling.currency.is_empty() {
         // A longer word is a remark, such as "about", unless it is the token's symbol.
         let is_word = spelling.currency.len() > 3;

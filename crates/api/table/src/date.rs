@@ -111,12 +111,20 @@ pub(crate) fn is_date(cell: &str) -> bool {
     Spelling::of(cell).is_some_and(|it| !it.readings.is_empty())
 }
 
-/// Returns the order that a cell is sure to be written in. A date such as `2026-03-07` or `7 March
-/// 2026` says nothing about how the file's author would write one in digits alone.
-pub(crate) fn shown_order(cell: &str) -> Option<DateOrder> {
+/// Returns the first character of a date that is no digit. People who write `3/17` and people who
+/// write `17.3.` can share a file, so only dates with the same one tell about each other.
+fn gap(cell: &str) -> char {
+    cell.chars().find(|it| !it.is_numeric()).unwrap_or_default()
+}
+
+/// Returns a cell's [`gap`], with the order that it is sure to be written in.
+///
+/// A date such as `2026-03-07` or `7 March 2026` says nothing about how its author would write one
+/// in digits alone.
+pub(crate) fn shown_order(cell: &str) -> Option<(char, DateOrder)> {
     let is_numeric = !cell.split(':').next()?.contains(|it: char| it.is_alphabetic() && it != 'T');
     match Spelling::of(cell)?.readings[..] {
-        [(order, _)] if is_numeric && order != DateOrder::Ymd => Some(order),
+        [(order, _)] if is_numeric && order != DateOrder::Ymd => Some((gap(cell), order)),
         _ => None,
     }
 }
@@ -126,7 +134,7 @@ pub(crate) fn parse(
     cell: &str,
     zone: &TimeZone,
     given: Option<DateOrder>,
-    shown: impl FnOnce() -> Vec<DateOrder>,
+    shown: impl FnOnce() -> Vec<(char, DateOrder)>,
 ) -> Result<Date, CellFault> {
     // Most files have this form, and a million rows of it.
     if let Ok(date) = cell.parse() {
@@ -141,8 +149,8 @@ pub(crate) fn parse(
             in_order(order).ok_or(CellFault::OtherOrder)?
         }
         ([(_, first), others @ ..], _) if others.iter().all(|it| it.1 == *first) => *first,
-        _ => match shown()[..] {
-            [order] => in_order(order).ok_or(CellFault::AmbiguousDate)?,
+        _ => match Vec::from_iter(shown().into_iter().filter(|it| it.0 == gap(cell)))[..] {
+            [(_, order)] => in_order(order).ok_or(CellFault::AmbiguousDate)?,
             _ => return Err(CellFault::AmbiguousDate),
         },
     };

@@ -44,14 +44,17 @@ pub enum Fault {
          --encoding windows-1252 or --encoding shift_jis"
     )]
     Encoding(&'static str),
+    /// The user has named this encoding for a file that is UTF-8.
+    #[error("the file is UTF-8, not {0}: omit --encoding, or save it with a byte order mark")]
+    Utf8(&'static str),
     /// The header has zero bytes.
     #[error("the text has zero bytes: if it is UTF-16, pass --encoding utf-16le or utf-16be")]
     ZeroBytes,
     /// A row is longer than this many bytes.
     #[error("a row has more than {0} bytes: check its quotes and line ends")]
     LongRow(usize),
-    /// A cell with a line break does not end with its quote.
-    #[error("a quote is not closed: double a quote that is part of the text")]
+    /// A cell that starts with a quote does not end with it, or swallows the next rows.
+    #[error("a quote is not closed at the end of its cell: double one that is part of the text")]
     OpenQuote,
     /// A space stands between a separator and the quote of a cell.
     #[error("a space before a quote has split a cell: remove the space")]
@@ -148,6 +151,9 @@ pub enum CellFault {
     /// Its only mark could group digits or start the fraction.
     #[error("the amount is ambiguous; pass --decimal-mark point or --decimal-mark comma")]
     AmbiguousAmount,
+    /// It is an amount, but not with the mark that the user has named.
+    #[error("it is no amount with the mark that --decimal-mark names")]
+    OtherMark,
     /// It has more decimal places than this.
     #[error("it has more than the currency's {0} decimal places")]
     TooPrecise(u8),

@@ -181,6 +181,23 @@ impl<'a> Header<'a> {
         }
     }
 
+    /// Returns whether a further line of a row could be a row itself, as after two ditto marks.
+    pub(crate) fn has_swallowed_row(
+        &self,
+        record: &Record<'_>,
+        schema: Schema,
+        unit: &Unit,
+    ) -> bool {
+        let lines = record.source.split(['\r', '\n']).skip(1);
+        lines.filter(|line| line.as_bytes().contains(&self.separator)).any(|line| {
+            let line = line.replace('"', "");
+            let row = Records::new(&line, self.separator).flatten().next();
+            row.is_some_and(|row| {
+                self.could_be_data(&Record { line: self.record.line, ..row }, schema, unit)
+            })
+        })
+    }
+
     fn could_be_data(&self, record: &Record<'_>, schema: Schema, unit: &Unit) -> bool {
         let cells = |content| {
             let columns = schema.columns.iter().filter(move |it| it.content == content);

@@ -26,7 +26,7 @@ pub use options::{Assignment, DateOrder, DecimalMark, Options};
 pub use schema::{Column, Content, Schema, Unit};
 pub use table::{Row, Table};
 
-use kanjo_runtime::text::{self, Encoding};
+use kanjo_runtime::text::{self, Encoding, UTF_8};
 use std::borrow::Cow;
 
 /// The first bytes of a ZIP archive such as an `.xlsx` file, of an `.xls` file, and of gzip.
@@ -39,6 +39,11 @@ const ARCHIVE_STARTS: [&[u8]; 3] = [b"PK\x03\x04", b"\xd0\xcf\x11\xe0", b"\x1f\x
 pub fn decode<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str>, Problem> {
     if ARCHIVE_STARTS.iter().any(|start| bytes.starts_with(start)) {
         return Err(Fault::Archive.at(1));
+    }
+    // One option serves all files of a command, and would turn an é in UTF-8 into two letters.
+    let is_unicode = encoding.output_encoding() == UTF_8 || Encoding::for_bom(bytes).is_some();
+    if !is_unicode && !bytes.is_ascii() && str::from_utf8(bytes).is_ok() {
+        return Err(Fault::Utf8(encoding.name()).at(1));
     }
     text::decode(bytes, encoding).map_err(|error| Fault::Encoding(error.encoding).at(error.line))
 }

@@ -23,12 +23,34 @@ impl Record<'_> {
         let cell = self.cells.get(position).unwrap_or_default();
         // After a space, quotes are part of the cell to the CSV reader: a, "b"
         let quoted = trimmed(cell).strip_prefix('"').and_then(|it| it.strip_suffix('"'));
-        trimmed(quoted.filter(|it| cell.starts_with(' ') && !it.contains('"')).unwrap_or(cell))
+        match trimmed(
+            quoted.filter(|it| cell.starts_with(' ') && !it.contains('"')).unwrap_or(cell),
+        ) {
+            // Databases write these for no value.
+            "NULL" | "\\N" => "",
+            value => value,
+        }
     }
 
     /// Returns the cells without their padding.
     pub(crate) fn cells(&self) -> impl Iterator<Item = &str> {
         (0..self.cells.len()).map(|position| self.cell(position))
+    }
+
+    /// Returns whether a cell starts with a quote and does not end with it. The CSV reader then
+    /// drops quotes of the text, or swallows the rows up to the next quote.
+    pub(crate) fn has_stray_quote(&self) -> bool {
+        let rest = self.cells.iter().try_fold(self.source, |rest, cell| {
+            let Some(inside) = rest.strip_prefix('"') else {
+                return Some(rest.get(cell.len() + 1..).unwrap_or_default());
+            };
+            // Spaces may follow the closing quote, and are then part of the cell.
+            let text = cell.trim_end_matches(' ');
+            let after = inside.strip_prefix(&text.replace('"', "\"\""))?;
+            let after = after.trim_start_matches(' ').strip_prefix('"')?.trim_start_matches(' ');
+            Some(after.get(1..).unwrap_or_default())
+        });
+        rest.is_none()
     }
 
     /// Returns whether a space before its quote has made a cell end at a separator within it.
@@ -77,14 +99,6 @@ impl<'a> Records<'a> {
         else {
             return Err(Fault::LongRow(ROW_BYTES_MAX).at(line));
         };
-        // An open quote swallows the rows up to the next quote, or to the end.
-        let is_open = |cell: &str| {
-            cell.contains(['\r', '\n'])
-                && !source.contains(&format!("\"{}\"", cell.replace('"', "\"\"")))
-        };
-        if source.contains('"') && cells.iter().any(is_open) {
-            return Err(Fault::OpenQuote.at(line));
-        }
         Ok(is_read.then_some(Record { line, source, cells }))
     }
 }

@@ -27,6 +27,7 @@ enum Place<'a> {
 /// A table whose header fits its [`Schema`].
 pub struct Table<'a> {
     text: &'a str,
+    schema: Schema,
     unit: &'a Unit,
     options: &'a Options,
     header: Header<'a>,
@@ -37,7 +38,7 @@ pub struct Table<'a> {
     splittable: Vec<usize>,
     /// What the other cells show. It takes a pass over the file, so only an ambiguous one asks.
     marks: OnceCell<Vec<DecimalMark>>,
-    orders: OnceCell<Vec<DateOrder>>,
+    orders: OnceCell<Vec<(char, DateOrder)>>,
 }
 
 impl Options {
@@ -81,7 +82,7 @@ impl<'a> Table<'a> {
         let amounts = amounts.filter_map(|it| header.position(it.name));
         let splittable = amounts.filter(|_| header.separator == b',' && may_be_short).collect();
         let (marks, orders) = Default::default();
-        Ok(Self { text, unit, options, header, columns, needed, splittable, marks, orders })
+        Ok(Self { text, schema, unit, options, header, columns, needed, splittable, marks, orders })
     }
 
     /// Returns the line of the header.
@@ -233,6 +234,12 @@ impl Row<'_> {
     /// Refuses a row whose cells a separator within a value may have shifted.
     fn check_cells(&self) -> Result<(), Fault> {
         let (Table { header, unit, needed, splittable, .. }, record) = (self.table, &self.record);
+        if record.source.contains('"')
+            && (record.has_stray_quote()
+                || header.has_swallowed_row(record, self.table.schema, unit))
+        {
+            return Err(Fault::OpenQuote);
+        }
         if record.has_split_quote() {
             return Err(Fault::SpaceBeforeQuote);
         }
@@ -249,8 +256,9 @@ impl Row<'_> {
         let is_padded = count == header.record.cells.len() && record.cell(count - 1).is_empty();
         for at in splittable.iter().filter(|_| !is_padded) {
             let (head, tail) = (record.cell(*at), record.cell(at + 1));
+            let written = |at| record.cells.get(at).unwrap_or_default();
             if amount::could_be_one(head, tail, unit.decimals)
-                && record.source.contains(&format!("{head},{tail}"))
+                && record.source.contains(&format!("{},{}", written(*at), written(at + 1)))
             {
                 return Err(Fault::SplitAmount(excerpt(head), excerpt(tail)));
             }

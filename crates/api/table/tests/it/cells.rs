@@ -26,6 +26,9 @@ fn an_amount_with_one_meaning_is_read_in_any_spelling() {
     for (cell, expected) in [
         (".5", "0.50"),
         ("5.", "5.00"),
+        ("1'500.-", "1500.00"),
+        ("12,–", "12.00"),
+        (" $-   ", "0.00"),
         ("-0", "0.00"),
         ("0.100", "0.10"),
         ("1.234.567", "1234567.00"),
@@ -39,8 +42,7 @@ fn an_amount_with_one_meaning_is_read_in_any_spelling() {
     ] {
         assert_read(&column("amount", ',', &[cell], &[]), expected, cell);
     }
-    for cell in ["-", "--5", "(-5)", "5%", "1,23,4", "1.2.3", "1 2", "5k", "5 CR", "1²", ".", "1e3"]
-    {
+    for cell in ["--5", "(-5)", "5%", "1,23,4", "1.2.3", "1 2", "5k", "5 CR", "1²", ".", "1e3"] {
         assert_read(&column("amount", ',', &[cell], &[]), "!not an amount", cell);
     }
 }
@@ -60,7 +62,7 @@ fn an_amount_with_two_meanings_needs_another_amount_or_an_option() {
         (';', &["1.820", "12,50"], &[], "1820.00\n12.50"),
         (';', &["1,820", "12.50"], &[], "1820.00\n12.50"),
         (';', &["1,820", "12.50", "12,50"], &[], "!ambiguous"),
-        (';', &["12.50"], &comma, "!not an amount"),
+        (';', &["12.50"], &comma, "!that --decimal-mark names"),
     ] {
         assert_read(&column("amount", separator, cells, words), expected, (separator, cells));
     }
@@ -97,6 +99,7 @@ fn a_date_with_two_meanings_needs_another_date_or_an_option() {
         (&["07/03/2024"], &dmy, "2024-03-07"),
         (&["07/03/2024", "2024-01-02"], &mdy, "2024-07-03\n2024-01-02"),
         (&["07/03/2024", "25/03/2024"], &[], "2024-03-07\n2024-03-25"),
+        (&["04.03.2026", "3/17/2026"], &[], "!ambiguous"),
         (&["07/03/2024", "25 March 2024"], &[], "!ambiguous"),
         (&["07/03/2024", "25/03/2024", "03/25/2024"], &[], "!ambiguous"),
         (&["25/03/2024"], &mdy, "!in the order that --date-order names"),
@@ -116,11 +119,12 @@ fn text_is_kept_unless_a_program_has_damaged_it() {
         ("'=1+1", "=1+1"),
         ("O'Brien", "O'Brien"),
         ("1E5", "1E5"),
+        ("\\N", ""),
         ("4.00638E+12", "!has rounded"),
         ("4,00638E+12", "!has rounded"),
         ("#N/A", "!the error of a formula"),
         ("Sch\u{fffd}fer", "!has replaced a character"),
-        ("a\nb", "!control character"),
+        ("a\tb", "!control character"),
     ] {
         assert_read(&column("order_id", ';', &[cell], &[]), expected, cell);
     }

@@ -39,6 +39,7 @@ fn an_encoding_is_never_guessed() {
     assert_read(&read(western, &[]), "!--encoding", western);
     assert_eq!(read(western, &["--encoding", "windows-1252"]), "Ann|1.00\nSchäfer-17|2.00");
     assert_eq!(read(b"to,amount\n\x8e\x52\x93\x63,1", &["--encoding", "CP932"]), "山田|1.00");
+    assert_read(&read("to,amount\nJosé,1", &["--encoding", "latin1"]), "!is UTF-8", "José");
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     assert_eq!(read(utf16(&format!("\u{feff}{CLEAN}")), &["--encoding", "shift_jis"]), ROWS);
     assert_read(&read(utf16(CLEAN), &[]), "!--encoding utf-16le", "UTF-16 without a mark");
@@ -60,6 +61,8 @@ fn a_message_names_the_cause_of_a_file_that_cannot_be_read() {
         ("to,amount,\nAnn,1,500\n", "!line 2: its cells do not match"),
         ("to,amount,note\nAnn,1,\"a\nBob,2,b\n", "!line 2: a quote is not closed"),
         ("to,amount,note\nAnn,1,\"a\nBob,2,b\nEve,3,\"c\n", "!line 2: a quote is not closed"),
+        ("to,amount,note\nAnn,1,\"\nBob,2,\"\n", "!line 2: a quote is not closed"),
+        ("to,amount,order_id\nAnn,1,\"Big\" order\n", "!line 2: a quote is not closed"),
         ("to,amount,order_id,note\nAnn,1, \"a,b\"\n", "!line 2: a space before a quote"),
     ] {
         assert_read(&read(file, &[]), expected, file);
@@ -74,6 +77,7 @@ fn an_amount_that_a_comma_may_have_split_is_refused() {
         ("Ann,2,400.00,BILL-31", "!2,400.00 could be one amount"),
         ("Ann,2,400,BILL-31", "!2,400 could be one amount"),
         ("Ann,2,400,BILL-31,", "!could be one amount"),
+        ("Ann,2, 400.00,BILL-31", "!could be one amount"),
         ("Ann,-$2,400", "!could be one amount"),
         ("Ann,1,200,000", "!could be one amount"),
         ("Ann,12,50,BILL-31", "!12,50 could be one amount"),

@@ -96,7 +96,7 @@ impl Plan {
         let chart = books.categories.iter().map(|it| (it.category.clone(), it.normal_side));
         Ok(Self {
             client: session.client.clone(),
-            reads_blocks: session.client.feed_blocks(session.status.height, 1).is_ok(),
+            reads_blocks: session.client.identity()?.scopes.iter().any(|it| it == "replicate"),
             chain: session.status.chain,
             sponsor,
             sponsor_access: access_of(&session.client, sponsor)?,

@@ -56,8 +56,7 @@ const ENTRIES: Schema = Schema {
     ],
     required: &[
         &["date"],
-        &["amount", "debit"],
-        &["amount", "credit"],
+        &["amount", "debit", "credit"],
         &["account", "from"],
         &["account", "to"],
     ],
@@ -371,7 +370,10 @@ fn change_of(row: &mut Row<'_>) -> Option<SignedAmount> {
             _ => row.reject(column, "a minus is ambiguous here; remove it, or use a signed amount"),
         },
     });
-    credit?.checked_sub(debit?)
+    match (debit?, credit?) {
+        (debit, credit) if debit.is_zero() || credit.is_zero() => credit.checked_sub(debit),
+        _ => row.reject("credit", "the row has a debit too; if a comma split it, put it in quotes"),
+    }
 }
 
 fn check_unique<T: Eq + std::hash::Hash>(
