@@ -1,6 +1,6 @@
 /**
  * CSV (RFC 4180) that a spreadsheet opens without changing or running anything in it. The rules are those of
- * `kanjo_api::spreadsheet`, and both pass the cases in `testing/fixtures/spreadsheet-cells.json`.
+ * `kanjo_api::spreadsheet`, and both pass the cases in `testing/spreadsheet-cells.json`.
  */
 
 const MONTH =

@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { escape } from "../../src/console/csv";
 
 test("exported text is escaped as on the command line", () => {
-  const file = resolve(import.meta.dirname, "../../../testing/fixtures/spreadsheet-cells.json");
+  const file = resolve(import.meta.dirname, "../../../testing/spreadsheet-cells.json");
   const cases: { marked: string[]; unchanged: string[]; others: [string, string][] } = JSON.parse(
     readFileSync(file, "utf8"),
   );

@@ -1,7 +1,7 @@
 //! CSV that a spreadsheet opens without changing or running anything in it.
 //!
 //! The console has the same rules in `web/src/console/csv.ts`. Both pass the cases in
-//! `testing/fixtures/spreadsheet-cells.json`.
+//! `testing/spreadsheet-cells.json`.
 
 use kanjo_types::invariant::guaranteed;
 use regex_lite::Regex;
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn text_that_a_spreadsheet_would_run_or_change_is_escaped_reversibly() {
-        let cases = include_str!("../../../../testing/fixtures/spreadsheet-cells.json");
+        let cases = include_str!("../../../../testing/spreadsheet-cells.json");
         let cases: serde_json::Value = serde_json::from_str(cases).unwrap();
         let texts =
             |name: &str| serde_json::from_value::<Vec<String>>(cases[name].clone()).unwrap();
