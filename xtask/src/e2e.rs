@@ -22,6 +22,7 @@ pub enum Suite {
     /// Clusters of real processes: catch-up, growth, rolling upgrade, several machines.
     Cluster,
     /// `kanjo upgrade` under load: from release 0.1.0, and to a test-only next protocol version.
+    /// Also the export of a ledger of genesis version 1.
     Upgrade,
     /// Backups to a real S3 server, a site rebuilt from its backup, and the other runbooks.
     Recovery,
@@ -82,7 +83,7 @@ impl Suite {
             Self::Crash => Some((&["cli"], "crash::")),
             Self::Cluster => Some((&["cli", "lab"], "cluster_")),
             Self::Recovery => Some((&["cli"], "recovery")),
-            Self::Upgrade => Some((&["cli"], "upgrade::")),
+            Self::Upgrade => Some((&["cli", "compatibility"], "(upgrade|moved)::")),
             Self::Chaos => Some((&["chaos"], "chaos::")),
             Self::Deploy => Some((&["cli"], "deploy::")),
             Self::Drills => Some((&["lab"], "drill_")),
@@ -176,9 +177,10 @@ impl Suite {
             Self::Upgrade => {
                 let next_build = Profile::Optimised.build(&["kanjo", "kanjo-sentinel"])?;
                 let mut tests = self.slow_tests_except("none()")?;
-                tests
-                    .env("KANJO_NEXT_BUILD", next_build)
-                    .env(released::VARIABLE, released::build()?);
+                tests.env("KANJO_NEXT_BUILD", next_build);
+                for earlier in &released::BUILDS {
+                    tests.env(earlier.variable, released::build(earlier)?);
+                }
                 nextest::run(&mut tests, results)
             }
             Self::Sql if std::env::var_os("KANJO_SQL_SAMPLES").is_none() => {

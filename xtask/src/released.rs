@@ -1,4 +1,4 @@
-//! Builds the programs of release 0.1.0 from the Git history, for the test of an upgrade from it.
+//! Builds the programs of earlier commits from the Git history, for the tests of upgrades.
 
 use crate::process::{cargo, run, target_dir};
 use anyhow::{Context, Result};
@@ -6,20 +6,28 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-/// The commit that counts as release 0.1.0.
-const COMMIT: &str = "cc6cec4f";
-/// Names a directory with that release's `kanjo` and `kanjo-sentinel`.
-pub const VARIABLE: &str = "KANJO_RELEASED_BUILD";
+/// An earlier build.
+pub struct Earlier {
+    commit: &'static str,
+    /// The environment variable that names a directory with its `kanjo` and `kanjo-sentinel`.
+    pub variable: &'static str,
+}
 
-/// Returns the directory of the release's programs, and builds them unless [`VARIABLE`] is set.
-pub fn build() -> Result<PathBuf> {
-    if let Some(dir) = env::var_os(VARIABLE) {
+/// Release 0.1.0, and the last build with genesis version 1.
+pub const BUILDS: [Earlier; 2] = [
+    Earlier { commit: "cc6cec4f", variable: "KANJO_RELEASED_BUILD" },
+    Earlier { commit: "40747dcc", variable: "KANJO_EARLIER_BUILD" },
+];
+
+/// Returns the directory of a build's programs, and compiles them unless its variable is set.
+pub fn build(&Earlier { commit, variable }: &Earlier) -> Result<PathBuf> {
+    if let Some(dir) = env::var_os(variable) {
         return Ok(std::path::absolute(dir)?);
     }
-    let source = target_dir()?.join(COMMIT);
+    let source = target_dir()?.join(commit);
     fs::create_dir_all(&source)?;
     let archive = source.join("source.tar");
-    run(Command::new("git").args(["archive", COMMIT, "--output"]).arg(&archive))
+    run(Command::new("git").args(["archive", commit, "--output"]).arg(&archive))
         .context("this needs the whole history: git fetch --unshallow")?;
     // The files get the time of the commit, so a second run compiles nothing.
     run(Command::new("tar").args(["--extract", "--file"]).arg(&archive).current_dir(&source))?;

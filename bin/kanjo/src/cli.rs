@@ -10,6 +10,7 @@ use kanjo_cli_commands::accounts::wallet::WalletCommand;
 use kanjo_cli_commands::books::booking::BookArgs;
 use kanjo_cli_commands::books::interest::InterestCommand;
 use kanjo_cli_commands::books::trial_balance::TrialBalanceArgs;
+use kanjo_cli_commands::carry::ExportArgs;
 use kanjo_cli_commands::contract::ContractCommand;
 use kanjo_cli_commands::governance::claim::ClaimCommand;
 use kanjo_cli_commands::governance::freeze::{FreezeArgs, UnfreezeArgs};
@@ -196,8 +197,10 @@ pub enum Command {
     /// A token's books: open them, keep the chart, close periods, verify the closes.
     #[command(subcommand)]
     Books(BooksCommand),
-    /// Move a ledger in from CSV: customers, opening balances and dated history.
+    /// Move a ledger in: from an export, or from CSV files of customers, balances and history.
     Import(ImportArgs),
+    /// Write a ledger's accounts, tokens, history and tables to a directory, for a new ledger.
+    Export(ExportArgs),
     /// Transactions: show one, or collect signatures from several keys.
     #[command(subcommand)]
     Tx(TxCommand),

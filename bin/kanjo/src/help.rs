@@ -24,7 +24,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ),
     (
         "Accounting",
-        &["balance", "payment", "statement", "trial-balance", "book", "books", "import"],
+        &["balance", "payment", "statement", "trial-balance", "book", "books", "import", "export"],
     ),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),

@@ -22,7 +22,7 @@ pub mod help;
 
 use cli::{Cli, Command};
 use kanjo_cli_commands::{
-    accounts, books, contract, governance, import, inspect, interbank, money, zone,
+    accounts, books, carry, contract, governance, import, inspect, interbank, money, zone,
 };
 use kanjo_cli_devnet::{demo, dev};
 use kanjo_cli_kit::context::{Context, run_command};
@@ -81,6 +81,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::TrialBalance(args) => books::trial_balance::trial_balance(ctx, &args),
         Command::Books(command) => kanjo_cli_operate::books::books(ctx, &command),
         Command::Import(args) => import::import(ctx, &args),
+        Command::Export(args) => carry::export(ctx, &args),
         Command::Payment(command) => money::payment::payment(ctx, command),
         Command::Refund(args) => money::refund::refund(ctx, &args),
         Command::Hold(command) => money::hold::hold(ctx, command),

@@ -244,6 +244,8 @@ export const ResultCodeMessages = {
   not_prefundable: "Prefunding needs the mode netting, and a settlement token that cannot be seized.",
   bank_consent_needed: "A wallet's new bank must agree, and so must the bank that it has on record. An issuer or approver of each token must sign too.",
   recovery_waiting: "The guardians have approved a recovery, so they cannot be changed. Veto it first, or have them sign the change.",
+  ledger_not_empty: "Only a new ledger without tokens, tables and further users can take over another. Create one with `kanjo init --empty`.",
+  carry_mismatch: "A balance differs from that on the other ledger, a token or table does not have the next number, or a time is before the last one or in the future.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -314,6 +316,9 @@ export const RefusalMessages = {
   hidden_balance: "A contract read another customer's balance or allowance, or made a payment that depends on one and did not complete. Without the scope read-all, such a call has no outcome.",
   invalid_trial_balance: "A close needs the lines of its trial balance and their digest: in order, none twice or zero, and with equal debits and credits.",
   too_few_voters: "After this change, too few voters would be up with an allowed binary, and nothing could become final again. The field names the others. Bring them up, or allow their binary, first.",
+  invalid_carry: "A step that carries another ledger must stand alone, have its postings and labels in order, and have only valid rows of the tables that can be carried.",
+  ledger_loading: "This ledger is still being imported from another, and takes no transactions until `kanjo import` has finished. If that has stopped, repeat it.",
+  carry_out_of_order: "The step does not have the next number, or the ledger is not loading. Only one `kanjo import` can run at a time.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -396,8 +401,8 @@ export type RowKey = Hash;
 export const RowKey: c.Codec<RowKey> = Hash;
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements" | "wallet_banks";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null], ["wallet_banks", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements" | "wallet_banks" | "origins";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null], ["wallet_banks", null], ["origins", null]);
 
 /** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
 export type Condition =
@@ -993,181 +998,9 @@ export const SettlementMode: c.Codec<SettlementMode> = c.union(["immediate", nul
 export type InterbankTerms = { enabled: boolean; limit_minor: Amount; settlement_token: TokenId; wallet: WalletId; mode: SettlementMode };
 export const InterbankTerms: c.Codec<InterbankTerms> = c.strict({ enabled: c.bool, limit_minor: Amount, settlement_token: TokenId, wallet: WalletId, mode: SettlementMode });
 
-/** One operation of a transaction. */
-export type Operation =
-  | { type: "create_user"; access: Access; number: bigint }
-  | { type: "create_wallet"; owner: UserId; number: bigint }
-  | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy: Policy; grants?: Grant[] }
-  | { type: "issue"; token: TokenId; to: WalletId; amount_minor: Amount }
-  | { type: "redeem"; token: TokenId; from: WalletId; amount_minor: Amount }
-  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string }
-  | { type: "rotate_keys"; user: UserId; access: Access }
-  | { type: "parties"; users: UserId[] }
-  | { type: "require"; condition: Condition }
-  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance_minor?: Amount }
-  | { type: "post"; pending: PendingId; amount_minor?: Amount | null; keep_rest?: boolean }
-  | { type: "void"; pending: PendingId }
-  | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
-  | { type: "agree_bundle"; bundle: BundleId }
-  | { type: "decline_bundle"; bundle: BundleId }
-  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
-  | { type: "cancel_schedule"; schedule: ScheduleId }
-  | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
-  | { type: "erase_attribute"; user: UserId; name: string }
-  | { type: "set_guardians"; grant: Grant; delay_ms: number }
-  | { type: "action"; request: ActionRequest; evidence?: ReversalEvidence[] }
-  | { type: "approve_action"; action: ActionId; evidence?: ReversalEvidence[] }
-  | { type: "reject_action"; action: ActionId }
-  | { type: "finish_action"; action: ActionId }
-  | { type: "settle_claim"; claim: ClaimId }
-  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount_minor: Amount; height: number }
-  | { type: "expire_pending"; pending: PendingId }
-  | { type: "run_schedule"; schedule: ScheduleId; version: number }
-  | { type: "change_membership"; change: MembershipChange }
-  | { type: "apply_notice"; notice: Notice; signatures: NoticeSignature[] }
-  | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
-  | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
-  | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
-  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount_minor: Amount }
-  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount_minor: Amount; proof: string }
-  | { type: "open_netting_round"; netting: NettingId; member: number }
-  | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
-  | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
-  | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
-  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount_minor?: Amount | null }
-  | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
-  | { type: "suspend_user"; user: UserId; reason: Reason }
-  | { type: "resume_user"; user: UserId; reason: Reason }
-  | { type: "cancel_schedules"; payer: UserId }
-  | { type: "purge_relation"; relation: RelationId; version: number }
-  | { type: "require_unchanged"; relation: RelationId; height: number; rows: RowSelection[] }
-  | { type: "stage"; step: StagingStep }
-  | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
-  | { type: "close_wallet"; wallet: WalletId }
-  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string; evidence: string }
-  | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
-  | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
-  | { type: "relay_packets"; client: ClientId; evidence: string }
-  | { type: "report_misbehaviour"; client: ClientId; evidence: string }
-  | { type: "zone"; operation: ZoneOperation }
-  | { type: "contract"; operation: ContractOperation }
-  | { type: "bridge"; operation: BridgeOperation }
-  | { type: "revoke_authority"; user: UserId }
-  | { type: "wind_down_netting"; netting: NettingId }
-  | { type: "close_netting_account"; netting: NettingId; member: number; amount_minor: Amount; blinding?: Hash | null }
-  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount_minor: Amount }
-  | { type: "decrease_hold"; pending: PendingId; amount_minor: Amount }
-  | { type: "extend_hold"; pending: PendingId; expires_ms: number }
-  | { type: "split"; token: TokenId; from: WalletId; amount_minor?: Amount | null; parts: SplitPart[]; reference?: string }
-  | { type: "request_payment"; token: TokenId; to: WalletId; amount_minor: Amount; expires_ms: number; reference?: string }
-  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount }
-  | { type: "cancel_request"; request: PaymentRequestId }
-  | { type: "expire_request"; request: PaymentRequestId }
-  | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
-  | { type: "define_category"; token: TokenId; category: string; normal_side: Side }
-  | { type: "classify"; token: TokenId; wallet: WalletId; category: string; since?: Date | null }
-  | { type: "value_date"; date: Date }
-  | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[]; import?: number }
-  | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
-  | { type: "set_bank"; wallet: WalletId; tokens: TokenId[] }
-  | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
-  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount }
-  | { type: "prefund_interbank"; token: TokenId; other: TokenId; amount_minor: Amount };
-export const Operation: c.Codec<Operation> = c.tagged("type",
-  ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
-  ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
-  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: Policy, grants: c.or(c.list(Grant), []) })],
-  ["issue", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount })],
-  ["redeem", c.strict({ token: TokenId, from: WalletId, amount_minor: Amount })],
-  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") })],
-  ["rotate_keys", c.strict({ user: UserId, access: Access })],
-  ["parties", c.strict({ users: c.list(UserId) })],
-  ["require", c.strict({ condition: Condition })],
-  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance_minor: c.or(Amount, "0") })],
-  ["post", c.strict({ pending: PendingId, amount_minor: c.option(Amount), keep_rest: c.or(c.bool, false) })],
-  ["void", c.strict({ pending: PendingId })],
-  ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
-  ["agree_bundle", c.strict({ bundle: BundleId })],
-  ["decline_bundle", c.strict({ bundle: BundleId })],
-  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
-  ["cancel_schedule", c.strict({ schedule: ScheduleId })],
-  ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
-  ["erase_attribute", c.strict({ user: UserId, name: c.string })],
-  ["set_guardians", c.strict({ grant: Grant, delay_ms: c.u64 })],
-  ["action", c.strict({ request: ActionRequest, evidence: c.or(c.list(ReversalEvidence), []) })],
-  ["approve_action", c.strict({ action: ActionId, evidence: c.or(c.list(ReversalEvidence), []) })],
-  ["reject_action", c.strict({ action: ActionId })],
-  ["finish_action", c.strict({ action: ActionId })],
-  ["settle_claim", c.strict({ claim: ClaimId })],
-  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount_minor: Amount, height: c.u64 })],
-  ["expire_pending", c.strict({ pending: PendingId })],
-  ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
-  ["change_membership", c.strict({ change: MembershipChange })],
-  ["apply_notice", c.strict({ notice: Notice, signatures: c.list(NoticeSignature) })],
-  ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
-  ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
-  ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
-  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount_minor: Amount })],
-  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount_minor: Amount, proof: c.bytes })],
-  ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
-  ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
-  ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
-  ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
-  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount_minor: c.option(Amount) })],
-  ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
-  ["suspend_user", c.strict({ user: UserId, reason: Reason })],
-  ["resume_user", c.strict({ user: UserId, reason: Reason })],
-  ["cancel_schedules", c.strict({ payer: UserId })],
-  ["purge_relation", c.strict({ relation: RelationId, version: c.u64 })],
-  ["require_unchanged", c.strict({ relation: RelationId, height: c.u64, rows: c.list(RowSelection) })],
-  ["stage", c.strict({ step: StagingStep })],
-  ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
-  ["close_wallet", c.strict({ wallet: WalletId })],
-  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
-  ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
-  ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
-  ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
-  ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
-  ["zone", c.strict({ operation: ZoneOperation })],
-  ["contract", c.strict({ operation: ContractOperation })],
-  ["bridge", c.strict({ operation: BridgeOperation })],
-  ["revoke_authority", c.strict({ user: UserId })],
-  ["wind_down_netting", c.strict({ netting: NettingId })],
-  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount_minor: Amount, blinding: c.option(Hash) })],
-  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount_minor: Amount })],
-  ["decrease_hold", c.strict({ pending: PendingId, amount_minor: Amount })],
-  ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
-  ["split", c.strict({ token: TokenId, from: WalletId, amount_minor: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
-  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
-  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount })],
-  ["cancel_request", c.strict({ request: PaymentRequestId })],
-  ["expire_request", c.strict({ request: PaymentRequestId })],
-  ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
-  ["define_category", c.strict({ token: TokenId, category: c.string, normal_side: Side })],
-  ["classify", c.strict({ token: TokenId, wallet: WalletId, category: c.string, since: c.option(Date) })],
-  ["value_date", c.strict({ date: Date })],
-  ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry), import: c.or(c.u64, 0) })],
-  ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
-  ["set_bank", c.strict({ wallet: WalletId, tokens: c.list(TokenId) })],
-  ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
-  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })],
-  ["prefund_interbank", c.strict({ token: TokenId, other: TokenId, amount_minor: Amount })]);
-
-/** The signed part of a transaction. */
-export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
-export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
-
-/** What a passkey has signed, and its public key. */
-export type Assertion = { point: string; authenticator_data: string; client_data: string };
-export const Assertion: c.Codec<Assertion> = c.strict({ point: c.fixed(33), authenticator_data: c.bytes, client_data: c.bytes });
-
-/** A signature over a transaction id by the key at index `key` of the author's `Access`. */
-export type KeySignature = { key: number; assertion: Assertion | null; signature: string };
-export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, assertion: c.option(Assertion), signature: c.fixed(64) });
-
-/** A body with its author's signatures. */
-export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
-export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
+/** The ledger from which another was carried. */
+export type Origin = { chain: ChainId; height: number; header: Hash; export: Hash };
+export const Origin: c.Codec<Origin> = c.strict({ chain: ChainId, height: c.u64, header: Hash, export: Hash });
 
 /** A version of a user. */
 export type UserRecord = { id: UserId; version: number; access: Access; sponsor: UserId; previous: Hash; transaction: Hash };
@@ -1282,7 +1115,7 @@ export type FinalityMode = "majority" | "byzantine";
 export const FinalityMode: c.Codec<FinalityMode> = c.union(["majority", null], ["byzantine", null]);
 
 /** The quorum rules of one epoch. `Membership::quorum` applies them. */
-export type QuorumRules = { finality: FinalityMode; floor: Quorum; base: Quorum | null };
+export type QuorumRules = { finality: FinalityMode; floor: Quorum; base?: Quorum | null };
 export const QuorumRules: c.Codec<QuorumRules> = c.strict({ finality: FinalityMode, floor: Quorum, base: c.option(Quorum) });
 
 /** The membership of one epoch. */
@@ -1549,6 +1382,10 @@ export const InterbankRecord: c.Codec<InterbankRecord> = c.struct({ token: Token
 export type WalletBankRecord = { wallet: WalletId; links: Links; tokens: TokenId[] };
 export const WalletBankRecord: c.Codec<WalletBankRecord> = c.struct({ wallet: WalletId, links: Links, tokens: c.list(TokenId) });
 
+/** A ledger's origin, and how much of it has been carried. */
+export type OriginRecord = { number: number; links: Links; origin: Origin; time_ms: number; is_finished: boolean };
+export const OriginRecord: c.Codec<OriginRecord> = c.struct({ number: c.u32, links: Links, origin: Origin, time_ms: c.u64, is_finished: c.bool });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -1600,7 +1437,8 @@ export type Record =
   | ({ table: "accrual" } & AccrualRecord)
   | ({ table: "close" } & CloseRecord)
   | ({ table: "interbank" } & InterbankRecord)
-  | ({ table: "wallet_bank" } & WalletBankRecord);
+  | ({ table: "wallet_bank" } & WalletBankRecord)
+  | ({ table: "origin" } & OriginRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1651,7 +1489,206 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["accrual", AccrualRecord],
   ["close", CloseRecord],
   ["interbank", InterbankRecord],
-  ["wallet_bank", WalletBankRecord]);
+  ["wallet_bank", WalletBankRecord],
+  ["origin", OriginRecord]);
+
+/** The label that some postings of a carried transaction had, also by inheritance. */
+export type CarriedLabel = { first: number; count: number; namespace: UserId; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } };
+export const CarriedLabel: c.Codec<CarriedLabel> = c.strict({ first: c.u32, count: c.u32, namespace: UserId, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) });
+
+/** What a transaction of the origin did, with the ids of this ledger. */
+export type CarriedTransaction = { original?: TransactionId | null; time_ms: number; author: UserId; rows?: Record[]; postings?: Posting[]; labels?: CarriedLabel[] };
+export const CarriedTransaction: c.Codec<CarriedTransaction> = c.strict({ original: c.option(TransactionId), time_ms: c.u64, author: UserId, rows: c.or(c.list(Record), []), postings: c.or(c.list(Posting), []), labels: c.or(c.list(CarriedLabel), []) });
+
+/** A row of a user table. */
+export type CarriedRow = { writer: UserId; values: Value[] };
+export const CarriedRow: c.Codec<CarriedRow> = c.strict({ writer: UserId, values: c.list(Value) });
+
+/** The balance that a wallet must have once everything is carried. */
+export type CarriedBalance = { wallet: WalletId; token: TokenId; balance_minor: Amount; overdraft_minor: Amount };
+export const CarriedBalance: c.Codec<CarriedBalance> = c.strict({ wallet: WalletId, token: TokenId, balance_minor: Amount, overdraft_minor: Amount });
+
+/** A step of a `carry` operation. */
+export type CarryStep = { begin: Origin } | { transaction: CarriedTransaction } | { rows: { relation: RelationId; rows: CarriedRow[] } } | { balances: CarriedBalance[] } | "finish";
+export const CarryStep: c.Codec<CarryStep> = c.union(["begin", Origin], ["transaction", CarriedTransaction], ["rows", c.strict({ relation: RelationId, rows: c.list(CarriedRow) })], ["balances", c.list(CarriedBalance)], ["finish", null]);
+
+/** One operation of a transaction. */
+export type Operation =
+  | { type: "create_user"; access: Access; number: bigint }
+  | { type: "create_wallet"; owner: UserId; number: bigint }
+  | { type: "create_token"; symbol: string; name: string; decimals: number; issuer: UserId; policy: Policy; grants?: Grant[] }
+  | { type: "issue"; token: TokenId; to: WalletId; amount_minor: Amount }
+  | { type: "redeem"; token: TokenId; from: WalletId; amount_minor: Amount }
+  | { type: "transfer"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string }
+  | { type: "rotate_keys"; user: UserId; access: Access }
+  | { type: "parties"; users: UserId[] }
+  | { type: "require"; condition: Condition }
+  | { type: "reserve"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; expires_ms: number; agent?: UserId | null; linked?: boolean; reference?: string; tolerance_minor?: Amount }
+  | { type: "post"; pending: PendingId; amount_minor?: Amount | null; keep_rest?: boolean }
+  | { type: "void"; pending: PendingId }
+  | { type: "propose_bundle"; parties: UserId[]; conditions?: Condition[]; legs: Leg[]; expires_ms: number }
+  | { type: "agree_bundle"; bundle: BundleId }
+  | { type: "decline_bundle"; bundle: BundleId }
+  | { type: "schedule"; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; first_ms: number; every?: Recurrence | null; times?: number | null; on_insufficient_funds: OnInsufficientFunds; reference?: string }
+  | { type: "cancel_schedule"; schedule: ScheduleId }
+  | { type: "set_attribute"; user: UserId; name: string; commitment: Hash }
+  | { type: "erase_attribute"; user: UserId; name: string }
+  | { type: "set_guardians"; grant: Grant; delay_ms: number }
+  | { type: "action"; request: ActionRequest; evidence?: ReversalEvidence[] }
+  | { type: "approve_action"; action: ActionId; evidence?: ReversalEvidence[] }
+  | { type: "reject_action"; action: ActionId }
+  | { type: "finish_action"; action: ActionId }
+  | { type: "settle_claim"; claim: ClaimId }
+  | { type: "pay_interest"; token: TokenId; wallet: WalletId; side: Side; counterparty: WalletId; terms: InterestTerms; amount_minor: Amount; height: number }
+  | { type: "expire_pending"; pending: PendingId }
+  | { type: "run_schedule"; schedule: ScheduleId; version: number }
+  | { type: "change_membership"; change: MembershipChange }
+  | { type: "apply_notice"; notice: Notice; signatures: NoticeSignature[] }
+  | { type: "define"; relation?: RelationId | null; expected: Hash; change: RelationChange }
+  | { type: "write"; relation: RelationId; definition: Hash; changes: RowChange[] }
+  | { type: "create_netting"; token: TokenId; context: Hash; members: NettingMember[]; timeouts: NettingTimeouts }
+  | { type: "pay_into_netting"; netting: NettingId; member: number; from: WalletId; amount_minor: Amount }
+  | { type: "pay_out_of_netting"; netting: NettingId; member: number; to: WalletId; amount_minor: Amount; proof: string }
+  | { type: "open_netting_round"; netting: NettingId; member: number }
+  | { type: "post_to_netting"; netting: NettingId; member: number; round: number; message: string }
+  | { type: "settle_netting"; netting: NettingId; member: number; settlement: string }
+  | { type: "net_payments"; token: TokenId; schedules: ScheduleId[] }
+  | { type: "limit_netting"; token: TokenId; from: WalletId; to?: WalletId | null; max_amount_minor?: Amount | null }
+  | { type: "set_quota"; user: UserId; resource: Resource; limit?: number | null }
+  | { type: "suspend_user"; user: UserId; reason: Reason }
+  | { type: "resume_user"; user: UserId; reason: Reason }
+  | { type: "cancel_schedules"; payer: UserId }
+  | { type: "purge_relation"; relation: RelationId; version: number }
+  | { type: "require_unchanged"; relation: RelationId; height: number; rows: RowSelection[] }
+  | { type: "stage"; step: StagingStep }
+  | { type: "label"; target: LabelTarget; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } }
+  | { type: "close_wallet"; wallet: WalletId }
+  | { type: "refund"; payment: PaymentId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount; reference?: string; evidence: string }
+  | { type: "register_zone"; name: string; peer: ChainId; trust: ClientTrust; slots?: number | null }
+  | { type: "revive_zone"; client: ClientId; trust: ClientTrust }
+  | { type: "relay_packets"; client: ClientId; evidence: string }
+  | { type: "report_misbehaviour"; client: ClientId; evidence: string }
+  | { type: "zone"; operation: ZoneOperation }
+  | { type: "contract"; operation: ContractOperation }
+  | { type: "bridge"; operation: BridgeOperation }
+  | { type: "revoke_authority"; user: UserId }
+  | { type: "wind_down_netting"; netting: NettingId }
+  | { type: "close_netting_account"; netting: NettingId; member: number; amount_minor: Amount; blinding?: Hash | null }
+  | { type: "increase_hold"; pending: PendingId; token: TokenId; amount_minor: Amount }
+  | { type: "decrease_hold"; pending: PendingId; amount_minor: Amount }
+  | { type: "extend_hold"; pending: PendingId; expires_ms: number }
+  | { type: "split"; token: TokenId; from: WalletId; amount_minor?: Amount | null; parts: SplitPart[]; reference?: string }
+  | { type: "request_payment"; token: TokenId; to: WalletId; amount_minor: Amount; expires_ms: number; reference?: string }
+  | { type: "pay_request"; request: PaymentRequestId; token: TokenId; from: WalletId; to: WalletId; amount_minor: Amount }
+  | { type: "cancel_request"; request: PaymentRequestId }
+  | { type: "expire_request"; request: PaymentRequestId }
+  | { type: "open_books"; token: TokenId; time_zone: string; default_category: string }
+  | { type: "define_category"; token: TokenId; category: string; normal_side: Side }
+  | { type: "classify"; token: TokenId; wallet: WalletId; category: string; since?: Date | null }
+  | { type: "value_date"; date: Date }
+  | { type: "import_entries"; token: TokenId; wallet: WalletId; entries: ImportedEntry[]; import?: number }
+  | { type: "set_interbank_terms"; token: TokenId; other: TokenId; terms: InterbankTerms }
+  | { type: "set_bank"; wallet: WalletId; tokens: TokenId[] }
+  | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
+  | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount }
+  | { type: "prefund_interbank"; token: TokenId; other: TokenId; amount_minor: Amount }
+  | { type: "carry"; number: number; step: CarryStep };
+export const Operation: c.Codec<Operation> = c.tagged("type",
+  ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
+  ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
+  ["create_token", c.strict({ symbol: c.string, name: c.string, decimals: c.u8, issuer: UserId, policy: Policy, grants: c.or(c.list(Grant), []) })],
+  ["issue", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount })],
+  ["redeem", c.strict({ token: TokenId, from: WalletId, amount_minor: Amount })],
+  ["transfer", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, "") })],
+  ["rotate_keys", c.strict({ user: UserId, access: Access })],
+  ["parties", c.strict({ users: c.list(UserId) })],
+  ["require", c.strict({ condition: Condition })],
+  ["reserve", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, agent: c.option(UserId), linked: c.or(c.bool, false), reference: c.or(c.string, ""), tolerance_minor: c.or(Amount, "0") })],
+  ["post", c.strict({ pending: PendingId, amount_minor: c.option(Amount), keep_rest: c.or(c.bool, false) })],
+  ["void", c.strict({ pending: PendingId })],
+  ["propose_bundle", c.strict({ parties: c.list(UserId), conditions: c.or(c.list(Condition), []), legs: c.list(Leg), expires_ms: c.u64 })],
+  ["agree_bundle", c.strict({ bundle: BundleId })],
+  ["decline_bundle", c.strict({ bundle: BundleId })],
+  ["schedule", c.strict({ token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, first_ms: c.u64, every: c.option(Recurrence), times: c.option(c.u32), on_insufficient_funds: OnInsufficientFunds, reference: c.or(c.string, "") })],
+  ["cancel_schedule", c.strict({ schedule: ScheduleId })],
+  ["set_attribute", c.strict({ user: UserId, name: c.string, commitment: Hash })],
+  ["erase_attribute", c.strict({ user: UserId, name: c.string })],
+  ["set_guardians", c.strict({ grant: Grant, delay_ms: c.u64 })],
+  ["action", c.strict({ request: ActionRequest, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["approve_action", c.strict({ action: ActionId, evidence: c.or(c.list(ReversalEvidence), []) })],
+  ["reject_action", c.strict({ action: ActionId })],
+  ["finish_action", c.strict({ action: ActionId })],
+  ["settle_claim", c.strict({ claim: ClaimId })],
+  ["pay_interest", c.strict({ token: TokenId, wallet: WalletId, side: Side, counterparty: WalletId, terms: InterestTerms, amount_minor: Amount, height: c.u64 })],
+  ["expire_pending", c.strict({ pending: PendingId })],
+  ["run_schedule", c.strict({ schedule: ScheduleId, version: c.u64 })],
+  ["change_membership", c.strict({ change: MembershipChange })],
+  ["apply_notice", c.strict({ notice: Notice, signatures: c.list(NoticeSignature) })],
+  ["define", c.strict({ relation: c.option(RelationId), expected: Hash, change: RelationChange })],
+  ["write", c.strict({ relation: RelationId, definition: Hash, changes: c.list(RowChange) })],
+  ["create_netting", c.strict({ token: TokenId, context: Hash, members: c.list(NettingMember), timeouts: NettingTimeouts })],
+  ["pay_into_netting", c.strict({ netting: NettingId, member: c.u16, from: WalletId, amount_minor: Amount })],
+  ["pay_out_of_netting", c.strict({ netting: NettingId, member: c.u16, to: WalletId, amount_minor: Amount, proof: c.bytes })],
+  ["open_netting_round", c.strict({ netting: NettingId, member: c.u16 })],
+  ["post_to_netting", c.strict({ netting: NettingId, member: c.u16, round: c.u64, message: c.bytes })],
+  ["settle_netting", c.strict({ netting: NettingId, member: c.u16, settlement: c.bytes })],
+  ["net_payments", c.strict({ token: TokenId, schedules: c.list(ScheduleId) })],
+  ["limit_netting", c.strict({ token: TokenId, from: WalletId, to: c.option(WalletId), max_amount_minor: c.option(Amount) })],
+  ["set_quota", c.strict({ user: UserId, resource: Resource, limit: c.option(c.u64) })],
+  ["suspend_user", c.strict({ user: UserId, reason: Reason })],
+  ["resume_user", c.strict({ user: UserId, reason: Reason })],
+  ["cancel_schedules", c.strict({ payer: UserId })],
+  ["purge_relation", c.strict({ relation: RelationId, version: c.u64 })],
+  ["require_unchanged", c.strict({ relation: RelationId, height: c.u64, rows: c.list(RowSelection) })],
+  ["stage", c.strict({ step: StagingStep })],
+  ["label", c.strict({ target: LabelTarget, external_id: c.option(c.string), category: c.option(c.string), metadata: c.or(c.map(c.string), {}) })],
+  ["close_wallet", c.strict({ wallet: WalletId })],
+  ["refund", c.strict({ payment: PaymentId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount, reference: c.or(c.string, ""), evidence: c.bytes })],
+  ["register_zone", c.strict({ name: c.string, peer: ChainId, trust: ClientTrust, slots: c.option(c.u32) })],
+  ["revive_zone", c.strict({ client: ClientId, trust: ClientTrust })],
+  ["relay_packets", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["report_misbehaviour", c.strict({ client: ClientId, evidence: c.bytes })],
+  ["zone", c.strict({ operation: ZoneOperation })],
+  ["contract", c.strict({ operation: ContractOperation })],
+  ["bridge", c.strict({ operation: BridgeOperation })],
+  ["revoke_authority", c.strict({ user: UserId })],
+  ["wind_down_netting", c.strict({ netting: NettingId })],
+  ["close_netting_account", c.strict({ netting: NettingId, member: c.u16, amount_minor: Amount, blinding: c.option(Hash) })],
+  ["increase_hold", c.strict({ pending: PendingId, token: TokenId, amount_minor: Amount })],
+  ["decrease_hold", c.strict({ pending: PendingId, amount_minor: Amount })],
+  ["extend_hold", c.strict({ pending: PendingId, expires_ms: c.u64 })],
+  ["split", c.strict({ token: TokenId, from: WalletId, amount_minor: c.option(Amount), parts: c.list(SplitPart), reference: c.or(c.string, "") })],
+  ["request_payment", c.strict({ token: TokenId, to: WalletId, amount_minor: Amount, expires_ms: c.u64, reference: c.or(c.string, "") })],
+  ["pay_request", c.strict({ request: PaymentRequestId, token: TokenId, from: WalletId, to: WalletId, amount_minor: Amount })],
+  ["cancel_request", c.strict({ request: PaymentRequestId })],
+  ["expire_request", c.strict({ request: PaymentRequestId })],
+  ["open_books", c.strict({ token: TokenId, time_zone: c.string, default_category: c.string })],
+  ["define_category", c.strict({ token: TokenId, category: c.string, normal_side: Side })],
+  ["classify", c.strict({ token: TokenId, wallet: WalletId, category: c.string, since: c.option(Date) })],
+  ["value_date", c.strict({ date: Date })],
+  ["import_entries", c.strict({ token: TokenId, wallet: WalletId, entries: c.list(ImportedEntry), import: c.or(c.u64, 0) })],
+  ["set_interbank_terms", c.strict({ token: TokenId, other: TokenId, terms: InterbankTerms })],
+  ["set_bank", c.strict({ wallet: WalletId, tokens: c.list(TokenId) })],
+  ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
+  ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })],
+  ["prefund_interbank", c.strict({ token: TokenId, other: TokenId, amount_minor: Amount })],
+  ["carry", c.strict({ number: c.u64, step: CarryStep })]);
+
+/** The signed part of a transaction. */
+export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
+export const TransactionBody: c.Codec<TransactionBody> = c.strict({ version: c.u8, chain: ChainId, author: UserId, valid_until_ms: c.u64, salt: c.wide_u64, operations: c.list(Operation), idempotency_key: c.option(c.string) });
+
+/** What a passkey has signed, and its public key. */
+export type Assertion = { point: string; authenticator_data: string; client_data: string };
+export const Assertion: c.Codec<Assertion> = c.strict({ point: c.fixed(33), authenticator_data: c.bytes, client_data: c.bytes });
+
+/** A signature over a transaction id by the key at index `key` of the author's `Access`. */
+export type KeySignature = { key: number; assertion: Assertion | null; signature: string };
+export const KeySignature: c.Codec<KeySignature> = c.strict({ key: c.u8, assertion: c.option(Assertion), signature: c.fixed(64) });
+
+/** A body with its author's signatures. */
+export type SignedTransaction = { body: TransactionBody; signatures: KeySignature[] };
+export const SignedTransaction: c.Codec<SignedTransaction> = c.strict({ body: TransactionBody, signatures: c.list(KeySignature) });
 
 /** The Ethereum hard fork whose rules contracts follow. */
 export type EvmVersion = "osaka";

@@ -106,9 +106,9 @@ impl Fixture {
         })
     }
 
-    /// Unpacks the data and proofs of a build with genesis version 1, which this build must refuse.
+    /// Unpacks the data, proofs and answers of a build with genesis version 1.
     pub fn of_earlier_build() -> Self {
-        let archives = ["earlier-build.tar.xz", "earlier-proofs.tar.xz"];
+        let archives = ["earlier-build.tar.xz", "earlier-proofs.tar.xz", "earlier-answers.tar.xz"];
         Self::unpack("earlier build", &archives.map(|name| fixtures_dir().join(name)))
     }
 

@@ -44,6 +44,8 @@ const HAND_WRITTEN: &[&str] = &[
     "require",
     "value_date",
     "contract_ethereum",
+    // Only `kanjo import` has the steps.
+    "carry",
 ];
 
 /// Returns the name of an operation's builder.

@@ -31,6 +31,7 @@ mod lying_node;
 mod message_queue;
 mod money;
 mod monitoring;
+mod moving;
 mod officers;
 mod payments;
 mod provision;

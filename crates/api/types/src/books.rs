@@ -3,7 +3,7 @@
 mod categories;
 mod trial_balance;
 
-pub use categories::{Categories, Category, Lookup};
+pub use categories::{Categories, Category, LabelCutoff, Lookup};
 pub use trial_balance::{Cutoff, TrialSums};
 
 use crate::journal::AccountKind;

@@ -91,7 +91,7 @@ impl LinkedVersion {
     pub fn in_block(block: &Block, row: &Row, at: Location) -> Self {
         let entry = block.entries.get(at.position as usize);
         let id = entry.map_or(TransactionId(block.header.chain.0), |entry| entry.record.id);
-        Self::new(row, at, block.header.time_ms, id)
+        Self::new(row, at, entry.map_or(block.header.time_ms, |entry| entry.record.time_ms), id)
     }
 
     /// Returns the location of the transaction that wrote it.

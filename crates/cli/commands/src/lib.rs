@@ -8,7 +8,8 @@
 //! | `inspect` | status, blocks, proofs and statements |
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |
-//! | `books`, `import` | charts, trial balances, interest, closes, and moving a ledger in |
+//! | `books` | charts, trial balances, interest and closes |
+//! | `carry`, `import` | moving a ledger: to and from an export, and in from CSV |
 //! | `governance` | proposals, freezes, reversals and key recovery |
 //! | `contract`, `interbank`, `zone` | smart contracts, agreements between banks, and zones |
 #![forbid(unsafe_code)]
@@ -16,6 +17,7 @@
 pub mod accounts;
 pub mod attributes;
 pub mod books;
+pub mod carry;
 pub mod contract;
 pub mod ethereum;
 pub mod governance;

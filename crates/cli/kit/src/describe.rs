@@ -13,6 +13,7 @@ use crate::output::text::say;
 use crate::output::text::{duration, group_digits, label_text, note, short, utc};
 use crate::proven::ProvenRecords;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence};
+use kanjo_types::carry::CarryStep;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
@@ -481,6 +482,20 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             labels.money(*token, *amount),
             labels.symbol(*other)
         ),
+        Operation::Carry { step, .. } => match &**step {
+            CarryStep::Begin(origin) => format!("begin to carry the ledger {}", origin.chain),
+            CarryStep::Transaction(it) => match it.original {
+                Some(id) => format!("carry the transaction {id} of the earlier ledger"),
+                None => "complete what was carried from the earlier ledger".to_owned(),
+            },
+            CarryStep::Rows { relation, rows } => {
+                format!("carry {} rows of table {} from the earlier ledger", rows.len(), relation.0)
+            }
+            CarryStep::Balances(all) => {
+                format!("compare {} balances with those of the earlier ledger", all.len())
+            }
+            CarryStep::Finish => "finish carrying the earlier ledger, and open this one".to_owned(),
+        },
         Operation::NetInterbank { token, settlement_token } => format!(
             "net what the bank of {} and its counterparties owe each other, in {}",
             labels.symbol(*token),

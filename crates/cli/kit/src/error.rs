@@ -178,7 +178,8 @@ impl From<kanjo_custody::SigningKeyError> for CliError {
 impl From<UnsupportedGenesis> for CliError {
     fn from(error: UnsupportedGenesis) -> Self {
         Self::unsupported_format(error).hint(
-            "use the build that created the ledger, or create a new ledger in another directory",
+            "use the build that created the ledger. To move an earlier one to this build, see \
+            'kanjo export --help'",
         )
     }
 }

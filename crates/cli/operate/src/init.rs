@@ -109,11 +109,18 @@ pub struct RuleArgs {
     /// The gas limit of a transaction: 100000 to 16777216 [default: 8000000].
     #[arg(long, value_name = "GAS", requires = "contracts")]
     gas_limit: Option<u64>,
+    /// Create no token, not even VSM, so that 'kanjo import DIR' can move another ledger in.
+    #[arg(long, conflicts_with = "vsm_supply")]
+    empty: bool,
 }
 
 impl RuleArgs {
-    /// Sets the rules of `plan`.
+    /// Sets the rules of `plan`, which has its tokens and wallets.
     pub fn apply(&self, plan: &mut GenesisPlan) {
+        if self.empty {
+            plan.tokens.clear();
+            plan.wallets.iter_mut().for_each(|wallet| wallet.balances.clear());
+        }
         plan.replay_window = self.replay_window;
         plan.idempotency_window = self.idempotency_window;
         let default = plan.open_contracts();
@@ -380,15 +387,20 @@ pub fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         say!("Created ledger {} in {dir}.", bold(&args.name));
         say!("  chain     {chain}");
         say!("  protocol  {}", protocol_text(kanjo_types::protocol::NEWEST));
-        say!("  operator  {first}, holding {} VSM", group_digits(&args.vsm_supply));
+        let holding = format!(", holding {} VSM", group_digits(&args.vsm_supply));
+        say!("  operator  {first}{}", if args.rules.empty { "" } else { &holding });
         say!("  genesis   {dir}/genesis.json (public: proofs are checked against it)");
         say!("  vote key  {dir}/vote.key (secret: the node signs blocks with it)");
         say!("  API key   {dir}/auth/operator.key (secret: commands use a copy in their home)");
         say!();
         say!("{}", dim("Next:"));
         say!("  {} node --data {dir}", ctx.program());
-        say!("  {}wallet show {first}", ctx.program_with_home());
-        say!("  {}token create --help", ctx.program_with_home());
+        if args.rules.empty {
+            say!("  {}import DIR", ctx.program_with_home());
+        } else {
+            say!("  {}wallet show {first}", ctx.program_with_home());
+            say!("  {}token create --help", ctx.program_with_home());
+        }
     })
 }
 

@@ -16,6 +16,7 @@ use crate::trust::{HistoryLink, TrustPolicy};
 use kanjo_types::money::AdminAction;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalRecord};
+use kanjo_types::transaction::carried;
 use kanjo_types::{Genesis, Hash, Header, Record, Table, codec};
 
 /// Decodes a Borsh-encoded [`ProofBundle`] and verifies it. Never panics on any input; this is the
@@ -306,7 +307,9 @@ impl ProvenTransaction {
             return Err(ProofError::WrongWitness { expected: record.witness, found: witness });
         }
         ensure_equal("the height", header.height, record.height)?;
-        ensure_equal("the time", header.time_ms, record.time_ms)?;
+        let operations = &self.signed.body.operations;
+        let carried = carried(operations).filter(|_| receipt.receipt.result.is_ok());
+        ensure_equal("the time", carried.map_or(header.time_ms, |it| it.time_ms), record.time_ms)?;
         ensure_equal("the position", u64::from(record.position), u64::from(receipt.position))?;
         let hash = record.hash();
         if receipt.receipt.transaction != hash {

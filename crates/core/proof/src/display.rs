@@ -7,6 +7,7 @@ use crate::evm_display as evm;
 use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
 use kanjo_types::books::{AccrualRecord, BooksRecord, ClassificationRecord, CloseRecord};
+use kanjo_types::carry::Origin;
 use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::journal::Balances;
 use kanjo_types::label::LabelSubject;
@@ -73,6 +74,11 @@ impl Display for RecordLine<'_> {
             }
             Record::Interbank(it) => write_interbank(f, it, money)?,
             Record::WalletBank(it) => write_wallet_bank(f, it)?,
+            Record::Origin(it) => {
+                let Origin { chain, height, header, .. } = it.origin;
+                let progress = if it.is_finished { "carried" } else { "being carried" };
+                write!(f, "{progress} from ledger {chain} at height {height}, header {header}")?;
+            }
             Record::Bundle(bundle) => write_bundle(f, bundle)?,
             Record::Schedule(schedule) => write_schedule(f, schedule, money)?,
             Record::Authority(authority) => write_authority(f, authority)?,

@@ -106,6 +106,14 @@ pub struct ClassificationRecord {
     pub replaced: Option<ReplacedCategory>,
 }
 
+impl ClassificationRecord {
+    /// Returns what the next version keeps of this one.
+    #[must_use]
+    pub fn as_replaced(&self) -> ReplacedCategory {
+        ReplacedCategory { category: self.category.clone(), since: self.since }
+    }
+}
+
 /// The category that a wallet had before it was classified again.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct ReplacedCategory {

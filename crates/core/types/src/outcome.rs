@@ -377,6 +377,10 @@ codes! {
             record. An issuer or approver of each token must sign too.";
         RecoveryWaiting = 240, "recovery_waiting", "The guardians have approved a recovery, so they cannot be changed. Veto it \
             first, or have them sign the change.";
+        LedgerNotEmpty = 241, "ledger_not_empty", "Only a new ledger without tokens, tables and further users can take over \
+            another. Create one with `kanjo init --empty`.";
+        CarryMismatch = 242, "carry_mismatch", "A balance differs from that on the other ledger, a token or table does not \
+            have the next number, or a time is before the last one or in the future.";
     }
 }
 
@@ -480,6 +484,12 @@ codes! {
             order, none twice or zero, and with equal debits and credits.";
         TooFewVoters = 63, "too_few_voters", "After this change, too few voters would be up with an allowed binary, and nothing \
             could become final again. The field names the others. Bring them up, or allow their binary, first.";
+        InvalidCarry = 64, "invalid_carry", "A step that carries another ledger must stand alone, have its postings and labels in \
+            order, and have only valid rows of the tables that can be carried.";
+        LedgerLoading = 65, "ledger_loading", "This ledger is still being imported from another, and takes no transactions \
+            until `kanjo import` has finished. If that has stopped, repeat it.";
+        CarryOutOfOrder = 66, "carry_out_of_order", "The step does not have the next number, or the ledger is not loading. Only \
+            one `kanjo import` can run at a time.";
     }
 }
 

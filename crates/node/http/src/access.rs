@@ -172,6 +172,7 @@ fn has_secret_keys(table: Table) -> bool {
         | Table::Refunds
         | Table::Closures
         | Table::WalletBanks
+        | Table::Origins
         | Table::ZoneClients
         | Table::ZonePackets
         | Table::ZoneReceipts

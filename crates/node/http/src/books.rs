@@ -14,7 +14,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use kanjo_api::books::{
     Accrual, AccrualPage, AccrualQuery, BooksView, Categories, Category, CategoryView, CloseView,
-    Cutoff, Lookup, TrialBalance, TrialBalanceLine, TrialBalanceQuery, closed_lines,
+    Cutoff, LabelCutoff, Lookup, TrialBalance, TrialBalanceLine, TrialBalanceQuery, closed_lines,
     closing_balances, roll_up,
 };
 use kanjo_api::journal::{Period, TokenUnit, TotalTooLarge};
@@ -25,7 +25,7 @@ use kanjo_http::ApiError;
 use kanjo_ledger::state::table::{Row as _, Slot};
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::query::accruals::{Accruer, NewestState, next_wallets};
-use kanjo_node_data::query::payment_list::first_height_from;
+use kanjo_node_data::query::payment_list::{carried_until, first_height_from};
 use kanjo_node_data::query::reader::Reader;
 use kanjo_node_data::query::trial_balance::{TrialScan, look_up};
 use kanjo_types::books::{AccrualRecord, BooksRecord, CategoryRecord, CloseRecord, lineage};
@@ -116,7 +116,9 @@ fn cutoff(
         Some(height) => (height, reader.store.log.signed_header(height)?.header.time_ms),
         None => (tip.height, tip.time_ms),
     };
-    let cutoff = Cutoff::new(height, date, zone, |time_ms| first_height_from(reader, time_ms))?;
+    let cutoff = Cutoff::new(height, date, zone, carried_until(reader), |time_ms| {
+        first_height_from(reader, time_ms)
+    })?;
     Ok((cutoff, time_ms))
 }
 
@@ -341,7 +343,8 @@ pub(super) async fn accruals(
         )
     })?;
     let (side, tip) = (query.side.unwrap_or(Side::Credit), api.reader.tip());
-    let mut categories = Categories::new(token, tip.height, Some(terms.period.last), 0);
+    let mut categories =
+        Categories::new(token, tip.height, Some(terms.period.last), LabelCutoff::default());
     let read = |rows: &mut TrackedReader<'_>| {
         let books = rows.get::<BooksRecord>(RowKey::token(token)).ok_or_else(no_books)?;
         let (wallets, next_cursor) =

@@ -10,8 +10,8 @@ use super::retired::newest_locations;
 use kanjo_api::feed::Term;
 use kanjo_api::history::VersionLink;
 use kanjo_api::payments::{
-    Movement, MovementKind, PAYMENTS_PAGE_MAX, PaymentStatus, labelled_item, row_of_item,
-    row_versions,
+    Movement, MovementKind, PAYMENTS_PAGE_MAX, PaymentStatus, StoredTransaction, labelled_item,
+    row_of_item, row_versions,
 };
 use kanjo_http::ApiError;
 use kanjo_ledger::state::table::Row as _;
@@ -23,6 +23,7 @@ use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::money::HOLD_CHANGES_MAX;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
+use kanjo_types::transaction::carried;
 use kanjo_types::{Record, ScheduleId, Table, TransactionBody, TransactionId, UserId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -93,6 +94,13 @@ pub(super) async fn payments_of_operation(
     let RecordedOperation { at, transaction: id, index: operation } = recorded;
     wait_final(api, at.height).await?;
     let labelled = read(api, caller, move |history| Ok(history.read(at)?)).await?;
+    if carried(&labelled.body.operations).is_some() {
+        wait_indexed(api).await?;
+        return read(api, caller, move |history| {
+            carried_payments(history, (&labelled, operation), filter, cursor, limit)
+        })
+        .await;
+    }
     let item = labelled.body.operations.get(operation as usize);
     let item = item.and_then(|it| labelled_item(id, operation, it));
     let row = item.and_then(row_of_item);
@@ -135,6 +143,39 @@ pub(super) async fn payments_of_operation(
         Ok((drafts, None))
     })
     .await
+}
+
+/// Works like [`payments_of_operation`] for an operation that was carried from another ledger. Its
+/// hold or schedule has no row here, but each of their payments has the label itself.
+fn carried_payments(
+    history: &mut TransactionReader<'_>,
+    (labelled, operation): (&StoredTransaction, u32),
+    filter: Filter,
+    cursor: Option<Place>,
+    limit: usize,
+) -> Result<Page, ApiError> {
+    let transaction = labelled.entry.record.id;
+    let subject = LabelSubject::Payment { transaction, operation };
+    let assigned = labelled.entry.rows.iter().find_map(|row| match &row.record {
+        Record::ExternalId(it) if it.subject == subject => Some(it),
+        _ => None,
+    });
+    let Some(assigned) = assigned else { return Ok(Page::default()) };
+    let bounds = Bounds::new(history.reader, &filter.time_ms, cursor)?;
+    let scan = TermScan::new(history.reader, &[Term::ExternalId(&assigned.external_id)], bounds);
+    let (external_id, author) = (Some(assigned.external_id.clone()), Some(assigned.namespace));
+    let lists_all = filter.has_all_movements;
+    let filter = Filter { external_id, author, has_all_movements: true, ..filter };
+    let (mut drafts, next) = history.payment_page(Source::Terms(scan), &filter, cursor, limit)?;
+    // What went back has inherited the label, and is found through the record of returns.
+    drafts.retain(|MovementDraft { view, transaction: found, .. }| {
+        found.movement(view.id.posting).is_some_and(|it| match it.posting.kind {
+            PostingKind::Refund => view.id.transaction == transaction,
+            PostingKind::Reversal | PostingKind::Claim => false,
+            kind => lists_all || kind.is_payment(),
+        })
+    });
+    Ok((drafts, next))
 }
 
 /// Returns the operations of `body` that have the external id of the one with this index. Only the

@@ -105,8 +105,10 @@ impl Partitioning {
 
     /// Creates the partitions that the rows of these blocks need.
     pub(super) fn prepare(self, database: &Database, blocks: &[DecodedBlock]) -> Result<()> {
-        let days: BTreeSet<u64> =
-            blocks.iter().map(|it| it.block.header.time_ms / DAY_MS).collect();
+        // A transaction that was carried from another ledger is older than its block.
+        let records = blocks.iter().flat_map(|it| &it.block.entries).map(|it| it.record.time_ms);
+        let times = blocks.iter().map(|it| it.block.header.time_ms).chain(records);
+        let days: BTreeSet<u64> = times.map(|time_ms| time_ms / DAY_MS).collect();
         let periods: BTreeSet<_> =
             days.iter().filter_map(|day| self.period(day * DAY_MS)).collect();
         for (first, next) in periods {

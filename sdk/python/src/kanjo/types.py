@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable", "bank_consent_needed", "recovery_waiting"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable", "bank_consent_needed", "recovery_waiting", "ledger_not_empty", "carry_mismatch"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance", "too_few_voters"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance", "too_few_voters", "invalid_carry", "ledger_loading", "carry_out_of_order"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -94,7 +94,7 @@ TokenId: TypeAlias = int  # The id of a currency or asset, assigned in order of 
 RelationId: TypeAlias = int  # The id of a user-defined table or view, assigned in order of creation from 1.
 RowKey: TypeAlias = Hash  # The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte order equals the key order.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements", "wallet_banks"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements", "wallet_banks", "origins"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtLeast:
@@ -458,7 +458,7 @@ class TransactionRecord:
     witness: Hash  # Digest of the signatures.
     height: int  # Block height.
     position: int  # Zero-based position in the block.
-    time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC.
+    time_ms: int  # Ledger time, milliseconds since 1970-01-01 UTC. It is that of the block, except that a transaction which was carried from another ledger keeps its earlier time.
     author_record: Hash  # Hash of the author's record, whose keys the signatures were verified against. Zero for self-registration and for system transactions. With several signers, it is the `hash::TAG_SIGNERS` digest of all their record hashes, the author's first.
     spent: List[SpentState]  # The spent states: first those that the operations pay from, in order of first payment, then the other changed states in row order (`stored::spent_states`). Empty for a failed transaction.
 
@@ -1559,561 +1559,12 @@ class InterbankTerms:
     mode: SettlementMode  # How the banks settle.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCreateUser:
-    "Registers a user, whose id is derived from the keys and the number. The author becomes its sponsor and may also open wallets for it."
-    access: Access  # Keys of the new user.
-    number: int  # Distinguishes several users with the same keys; 0 for the first.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCreateWallet:
-    "Opens a wallet. Signed by its owner or the owner's sponsor."
-    owner: UserId  # The owner of the wallet.
-    number: int  # Distinguishes several wallets of one user; 0 for the first.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCreateToken:
-    "Creates a token."
-    symbol: str  # Short unique name, such as `JPY`.
-    name: str  # Long name.
-    decimals: int  # Decimal places of the display unit.
-    issuer: UserId  # The user who issues and redeems, and who holds every role not granted to others.
-    policy: Policy  # The token's charter, which is permanent and so must be stated. With an empty policy, nobody can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`, `seizable`, `reversal`, `credit`, and `amendments` to `controls`.
-    grants: List[Grant] = ()  # Initial role grants, in ascending order of role.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationIssue:
-    "Mints new money. Signed by the issuer."
-    token: TokenId  # The token.
-    to: WalletId  # Receiving wallet.
-    amount_minor: Amount  # The amount.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRedeem:
-    "Burns money. Signed by the issuer, who must own the wallet."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    amount_minor: Amount  # The amount.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationTransfer:
-    "Transfers money between two wallets. A payee at another bank gets that bank's token, at par. Signed by the owner of the paying wallet."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # Receiving wallet.
-    amount_minor: Amount  # The amount.
-    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent, so it must not contain personal data.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRotateKeys:
-    "Replaces a user's keys. Signed by that user with its current keys."
-    user: UserId  # The user.
-    access: Access  # The new keys, effective from the next transaction.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationParties:
-    "Declares co-signers of the whole transaction; must be its first operation. Later operations may spend from the wallets of any signer."
-    users: List[UserId]  # The 1 … 15 other signers in ascending order, excluding the author.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRequire:
-    "Fails the whole transaction unless a condition holds at this point."
-    condition: Condition  # The condition.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationReserve:
-    "Creates a hold, which sets the funds aside. Signed by the owner of the paying wallet."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # Receiving wallet.
-    amount_minor: Amount  # The amount to set aside.
-    expires_ms: int  # Last ledger time at which the payment can be captured. The funds are released after that.
-    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
-    linked: bool = False  # Links this hold to the previous one in the transaction, so that they are captured or released together.
-    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
-    tolerance_minor: Amount = 0  # How much the agent may capture beyond the hold, such as a tip. It is not set aside, so that capture can be declined. A chain has no tolerance.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPost:
-    "Captures a hold and its whole chain. Signed by its agent."
-    pending: PendingId  # The first payment of the chain.
-    amount_minor: Amount | None = None  # The amount to capture; all that is on hold if absent.
-    keep_rest: bool = False  # Keeps the rest on hold for further captures. By default it is released.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationVoid:
-    "Releases a hold and its whole chain. Signed by its agent."
-    pending: PendingId  # The first payment of the chain.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationProposeBundle:
-    "Proposes a bundle on the ledger for the other parties to agree to."
-    parties: List[UserId]  # The 1 … 15 other parties in ascending order, excluding the author.
-    conditions: List[Condition] = ()  # The conditions that must hold when the bundle is paid.
-    legs: List[Leg]  # The payments, in execution order.
-    expires_ms: int  # Last ledger time at which a party can agree.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationAgreeBundle:
-    "Agrees to a bundle; the last agreement executes it. Signed by a party."
-    bundle: BundleId  # The bundle.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationDeclineBundle:
-    "Declines an open bundle. Signed by a party. As a system transaction, ends an expired one."
-    bundle: BundleId  # The bundle.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSchedule:
-    "Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the owner of the paying wallet."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # Receiving wallet.
-    amount_minor: Amount  # Amount of each payment.
-    first_ms: int  # First due date, as ledger time.
-    every: Recurrence | None = None  # The period; absent for a one-off payment.
-    times: int | None = None  # Total number of due dates; unlimited if absent. Requires `every`.
-    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
-    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCancelSchedule:
-    "Cancels a scheduled payment. Signed by the payer, the payee or an operator."
-    schedule: ScheduleId  # The schedule.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSetAttribute:
-    "Commits to a personal attribute that is stored off the ledger. Signed by the user or its sponsor."
-    user: UserId  # The user.
-    name: str  # Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
-    commitment: Hash  # `money::attribute_commitment`.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationEraseAttribute:
-    "Declares that an attribute was erased from its off-ledger storage. Signed by the user or by the custodian who committed to it."
-    user: UserId  # The user.
-    name: str  # The attribute name.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSetGuardians:
-    "Appoints the guardians who can replace the author's keys. If it has guardians already, the change waits for their delay, and each of them can veto it, unless enough of them sign."
-    grant: Grant  # The holders and threshold of the role `money::Role::Guardian`. Without holders, it removes the guardians.
-    delay_ms: int  # Length of the user's veto period, in milliseconds.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationAction:
-    "Requests an administrative action. Signed by holders of its role. The action executes immediately if enough of them sign; otherwise it becomes a proposal for the others to approve."
-    request: ActionRequest  # The action and its justification.
-    evidence: List[ReversalEvidence] = ()  # If the action names payments and executes immediately: a proof for each of their transactions, in the order in which it first names them.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationApproveAction:
-    "Approves a proposed action, which executes once it has enough approvals. Signed by a holder of its role."
-    action: ActionId  # The action.
-    evidence: List[ReversalEvidence] = ()  # If the action names payments and this approval executes it: a proof for each of their transactions, in the order in which it first names them.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRejectAction:
-    "Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal."
-    action: ActionId  # The action.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationFinishAction:
-    "Executes an action whose delay has passed. Anyone may submit this."
-    action: ActionId  # The action.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSettleClaim:
-    "Pays a claim from the debtor's current balance. Anyone may submit this."
-    claim: ClaimId  # The claim.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPayInterest:
-    "Pays the interest on a wallet's end-of-day balances, as a node has computed it. The period must be over, and begin after the wallet's last one. Signed by the issuer, and by the owner of the wallet that pays."
-    token: TokenId  # The token, which must have books.
-    wallet: WalletId  # The wallet whose balances bear the interest.
-    side: Side  # `credit` if the wallet earns interest on its credit balances, `debit` if it is charged on its debit balances.
-    counterparty: WalletId  # The wallet that pays or receives the interest.
-    terms: InterestTerms  # The period, rate, day count and rounding rule.
-    amount_minor: Amount  # The interest.
-    height: int  # The height at which it was computed. The operation fails if an entry of the wallet was back-dated since.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationExpirePending:
-    "System operation: releases an expired hold and its whole chain."
-    pending: PendingId  # The first payment of the chain.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRunSchedule:
-    "System operation: executes a scheduled payment."
-    schedule: ScheduleId  # The schedule.
-    version: int  # Version of the schedule record that this run starts from, which gives each run a unique transaction id.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationChangeMembership:
-    "Changes the cluster membership. Signed by as many governors as the genesis requires."
-    change: MembershipChange  # The change.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationApplyNotice:
-    "System operation: applies a membership notice that members have signed."
-    notice: Notice  # The notice.
-    signatures: List[NoticeSignature]  # The members' signatures, in ascending order of member.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationDefine:
-    "Creates or alters a relation. Only its owner may alter it. Operators may create one, as may any user if token creation is open."
-    relation: RelationId | None = None  # The relation. On creation, optionally the number that it must be assigned.
-    expected: Hash  # Hash of the relation's record before the transaction; zero if this transaction creates it.
-    change: RelationChange  # The schema change.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationWrite:
-    "Changes rows of a user-defined table. Requires the corresponding permissions."
-    relation: RelationId  # The table.
-    definition: Hash  # Hash of the table record that the changes were planned against, as of before the transaction; zero if this transaction creates the table.
-    changes: List[RowChange]  # The changes, in order.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCreateNetting:
-    "Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the token's issuer."
-    token: TokenId  # The token.
-    context: Hash  # Digest of the members' off-ledger agreement.
-    members: List[NettingMember]  # 2 … `netting::MEMBERS_MAX` members, with distinct users.
-    timeouts: NettingTimeouts  # Time limits of each round.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPayIntoNetting:
-    "Deposits into a member's confidential balance. Signed by the member."
-    netting: NettingId  # The netting.
-    member: int  # Number of the member.
-    from_: WalletId  # Paying wallet, which must be that of the member's account.
-    amount_minor: Amount  # The amount.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPayOutOfNetting:
-    "Withdraws from a member's confidential balance. Signed by the member."
-    netting: NettingId  # The netting.
-    member: int  # Number of the member.
-    to: WalletId  # Receiving wallet, which must be that of the member's account.
-    amount_minor: Amount  # The amount.
-    proof: bytes  # Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationOpenNettingRound:
-    "Opens the next round of a netting. Signed by a member."
-    netting: NettingId  # The netting.
-    member: int  # Number of the member.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPostToNetting:
-    "Broadcasts a message to all members in a netting round. Signed by a member."
-    netting: NettingId  # The netting.
-    member: int  # Number of the member.
-    round: int  # Number of the round.
-    message: bytes  # At most `netting::MESSAGE_BYTES_MAX` bytes. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSettleNetting:
-    "Settles a round atomically for all members in the settlement. Signed by any member."
-    netting: NettingId  # The netting.
-    member: int  # Number of the submitting member.
-    settlement: bytes  # The settlement, with the consent and a proof of each member in it. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationNetPayments:
-    "Settles as many of these queued payments as the payers' funds and netting limits allow, moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki 2001). Payments that are no longer queued are skipped. Anyone may submit this."
-    token: TokenId  # The token.
-    schedules: List[ScheduleId]  # 1 … `netting::NETTED_MAX` payments, in ascending order.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationLimitNetting:
-    "Caps a wallet's net outflow through the netting of queued payments from now on. Signed by its owner."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
-    max_amount_minor: Amount | None = None  # The limit; absent to lift it.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSetQuota:
-    "Sets one of a user's limits. Signed by an operator."
-    user: UserId  # The user.
-    resource: Resource  # The resource.
-    limit: int | None = None  # The limit, at most `quota::QUOTA_MAX`; absent for the default of the genesis.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSuspendUser:
-    "Suspends a user, who can then sign no transaction. Signed by an operator."
-    user: UserId  # The user, who must be neither an operator nor a governor of the cluster.
-    reason: Reason  # The justification.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationResumeUser:
-    "Ends the suspension of a user. Signed by an operator."
-    user: UserId  # The user.
-    reason: Reason  # The justification.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCancelSchedules:
-    "Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator."
-    payer: UserId  # The owner of the paying wallets.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPurgeRelation:
-    "System operation: aborts an expired lease, or cleans up the next rows after a drop or a lease."
-    relation: RelationId  # The table.
-    version: int  # Version of the relation record that this step starts from, which gives each step a unique transaction id.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRequireUnchanged:
-    "Fails the whole transaction if, above `height` and before this transaction, a table's record or one of the selected rows changed. A row is selected by its key or by its latest values."
-    relation: RelationId  # The table.
-    height: int  # The height at which the rows were read.
-    rows: List[RowSelection]  # The rows. Anything but single keys or all rows needs the permission to read the table.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationStage:
-    "A step of a change that is too large for one transaction. A transaction has at most one. Unless it publishes, the other operations can only be `parties` and conditions."
-    step: StagingStep  # The step.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationLabel:
-    "Labels a user, a wallet or a payment. Labels are permanent in the history, so they must not contain personal data. The author must be the user, the wallet's owner, or their sponsor."
-    target: LabelTarget  # What is labelled.
-    external_id: str | None = None  # An id of at most 128 bytes from the author's own systems. It is unique among the author's ids for this kind of target, and cannot be changed. If absent, the target keeps the one that it has.
-    category: str | None = None  # A category of at most 64 bytes, which replaces the earlier one.
-    metadata: Mapping[str, str] = dataclasses.field(default_factory=dict)  # At most 16 pairs, with keys of at most 64 bytes and values of at most 256, which replace the earlier ones.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCloseWallet:
-    "Closes a wallet that is empty in all tokens. Signed by its owner."
-    wallet: WalletId  # The wallet.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRefund:
-    "Returns all or part of an earlier payment, without a fee. Signed by the owner of the wallet that received it."
-    payment: PaymentId  # The payment.
-    token: TokenId  # The payment's token.
-    from_: WalletId  # The wallet that received the payment.
-    to: WalletId  # The wallet that made the payment.
-    amount_minor: Amount  # The amount, which with earlier refunds must not exceed the payment.
-    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
-    evidence: bytes  # Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRegisterZone:
-    "Creates the light client of another zone, whose id follows from the two chain ids. Signed by as many governors as the genesis requires, or by an operator if there are no governors."
-    name: str  # A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
-    peer: ChainId  # Chain id of the other zone.
-    trust: ClientTrust  # The point from which the client follows it.
-    slots: int | None = None  # Maximum number of packets in flight to it: 1 … 65,536, which is the default.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationReviveZone:
-    "Replaces what a client trusts, and makes it active if it is frozen or expired. Its packets are unaffected. Signed like `register_zone`."
-    client: ClientId  # The client.
-    trust: ClientTrust  # The point from which it follows its peer from now on.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRelayPackets:
-    "Advances a client, and receives, acknowledges or times out the packets that the evidence decides. Anyone may submit this, as the first operation of a transaction."
-    client: ClientId  # The client of the zone that the evidence is from.
-    evidence: bytes  # An encoded `PacketEvidence`. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationReportMisbehaviour:
-    "Freezes a client whose peer has certified two headers of one height. Anyone may submit this, as the first operation of a transaction."
-    client: ClientId  # The client.
-    evidence: bytes  # An encoded `Misbehaviour`. JSON form: hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationZone:
-    "Binds, charges, recalls or pays money in zones (`docs/guides/zones.md`)."
-    operation: ZoneOperation  # The operation.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationContract:
-    "Deploys or calls a smart contract (`docs/guides/contracts.md`)."
-    operation: ContractOperation  # The operation.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationBridge:
-    "Sets up or uses a bridge to an EVM chain (`docs/guides/bridge.md`)."
-    operation: BridgeOperation  # The operation.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRevokeAuthority:
-    "Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs."
-    user: UserId  # The user.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationWindDownNetting:
-    "Ends a netting's rounds and deposits for good, so that its accounts can be closed. Signed by the token's issuer."
-    netting: NettingId  # The netting.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCloseNettingAccount:
-    "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`."
-    netting: NettingId  # The netting.
-    member: int  # Number of the member.
-    amount_minor: Amount  # The member's balance, which can be zero.
-    blinding: Hash | None = None  # The blinding factor with which `amount` opens the commitment to the balance.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationIncreaseHold:
-    "Sets more money aside for an open hold. Signed by the owner of the paying wallet."
-    pending: PendingId  # The hold, which must not be in a chain.
-    token: TokenId  # The hold's token.
-    amount_minor: Amount  # The amount to add.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationDecreaseHold:
-    "Releases a part of an open hold. Signed by its agent."
-    pending: PendingId  # The hold, which must not be in a chain.
-    amount_minor: Amount  # The amount to release. If nothing is left, the hold ends.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationExtendHold:
-    "Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying wallets."
-    pending: PendingId  # The first payment of the chain.
-    expires_ms: int  # The new last ledger time at which it can be captured.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSplit:
-    "Pays several wallets at once. Each part is a payment with its own fee, and the limit per payment applies to their total. Signed by the owner of the paying wallet."
-    token: TokenId  # The token.
-    from_: WalletId  # Paying wallet.
-    amount_minor: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
-    parts: List[SplitPart]  # 1 … `split::PARTS_MAX` payees. A part that comes to zero is left out.
-    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationRequestPayment:
-    "Creates a payment request, which anyone who knows its id can pay once. Signed by the owner of the receiving wallet."
-    token: TokenId  # The token.
-    to: WalletId  # Receiving wallet.
-    amount_minor: Amount  # The amount.
-    expires_ms: int  # Last ledger time at which it can be paid.
-    reference: str = ''  # The payment's reference, of at most 64 bytes. It is public and permanent.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPayRequest:
-    "Pays an open payment request. It repeats the request's terms, so that the payer signs what it pays. Signed by the owner of the paying wallet."
-    request: PaymentRequestId  # The request.
-    token: TokenId  # The token that is paid: the request's, or that of another bank at par.
-    from_: WalletId  # Paying wallet.
-    to: WalletId  # The request's receiving wallet.
-    amount_minor: Amount  # The request's amount.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationCancelRequest:
-    "Cancels an open payment request. Signed by the owner of the receiving wallet."
-    request: PaymentRequestId  # The request.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationExpireRequest:
-    "System operation: ends a payment request that nobody has paid in time."
-    request: PaymentRequestId  # The request.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationOpenBooks:
-    "Opens the books of a token (`docs/concepts/books.md`). Signed by its accountant."
-    token: TokenId  # The token.
-    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
-    default_category: str  # The category of the wallets that are not classified, such as `liabilities:customers`. It is permanent. It and its ancestors are created with the normal side credit.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationDefineCategory:
-    "Adds a category to a token's chart, for good. Signed by the accountant."
-    token: TokenId  # The token.
-    category: str  # 1 to 8 names joined by `:`, in at most 128 bytes. Its parent must exist.
-    normal_side: Side  # The side on which its balances normally are. Debit needs a policy that permits credit.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationClassify:
-    "Puts a wallet into a category of the chart. Signed by the accountant. If the normal side is debit, the wallet can pay without having funds, so the token's approver must sign too."
-    token: TokenId  # The token.
-    wallet: WalletId  # The wallet.
-    category: str  # The category.
-    since: Date | None = None  # The first date on which it applies; today if absent. It must not be in a closed period. It replaces the categories that the wallet had from then on.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationValueDate:
-    "Sets the value date of the operations that follow, which can be transfers, splits, issuances, redemptions and interest payments. A date before today needs the signature of the token's accountant."
-    date: Date  # The date, in the time zone of the token's books.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationImportEntries:
-    "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too. Fails if another import has covered any day from the first entry to the last."
-    token: TokenId  # The token, which must have books.
-    wallet: WalletId  # The wallet.
-    entries: List[ImportedEntry]  # 1 … `books::IMPORTED_ENTRIES_MAX` entries.
-    import_: int = 0  # A number that the operations of one import share, so that they may have days in common. With 0, the operation is an import by itself.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSetInterbankTerms:
-    "Sets one bank's terms for payments to and from another (`docs/concepts/interbank.md`). Signed by its token's issuer, and by the owner of its settlement wallet."
-    token: TokenId  # This bank's token.
-    other: TokenId  # The other bank's token. It and the settlement token must have the same decimal places.
-    terms: InterbankTerms  # The terms.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationSetBank:
-    "Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction opens the wallet, and by an issuer or approver of each bank that it joins or has on record."
-    wallet: WalletId  # The wallet.
-    tokens: List[TokenId]  # The bank's token, or one for each currency; at most `interbank::BANKS_MAX`. With none, the wallet's bank is again the one whose token it has held.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationNetInterbank:
-    "Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet."
-    token: TokenId  # The bank's token.
-    settlement_token: TokenId  # The settlement token.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationConfirmSettlement:
-    "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer."
-    token: TokenId  # The creditor's token.
-    other: TokenId  # The debtor's token.
-    settled_minor: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class OperationPrefundInterbank:
-    "Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet."
-    token: TokenId  # This bank's token.
-    other: TokenId  # The other bank's token.
-    amount_minor: Amount  # The new total, in the settlement token. It cannot be lowered below what the bank owes.
-
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationSetBank | OperationNetInterbank | OperationConfirmSettlement | OperationPrefundInterbank  # One operation of a transaction.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class TransactionBody:
-    "The signed part of a transaction."
-    version: int  # The first protocol version that has everything in this transaction. A ledger refuses the transaction until that version is active.
-    chain: ChainId  # Chain id of the ledger.
-    author: UserId  # The user who signs.
-    valid_until_ms: int  # Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01 UTC.
-    salt: int  # A random value that distinguishes otherwise identical transactions.
-    operations: List[Operation]  # 1 … `OPERATIONS_MAX` operations, executed atomically.
-    idempotency_key: str | None = None  # 1 to 128 visible ASCII characters. Within the idempotency window, the ledger records only the first of the author's transactions that have this key.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class Assertion:
-    "What a passkey has signed, and its public key."
-    point: bytes  # The credential's P-256 key, as a compressed SEC1 point. JSON form: 66 hexadecimal digits.
-    authenticator_data: bytes  # The authenticator data: 37 … 256 bytes. JSON form: hexadecimal.
-    client_data: bytes  # The client data, exactly as the browser serialised it: at most 1,024 bytes. JSON form: hexadecimal.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class KeySignature:
-    "A signature over a transaction id by the key at index `key` of the author's `Access`."
-    key: int  # Zero-based index of the key.
-    assertion: Assertion | None = None  # What the authenticator signed, if the key is a passkey. For another key, the path of the transaction in a batch that was signed as one.
-    signature: bytes  # 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class SignedTransaction:
-    "A body with its author's signatures."
-    body: TransactionBody  # The signed body.
-    signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`, and in the envelope of an Ethereum transaction.
+class Origin:
+    "The ledger from which another was carried."
+    chain: ChainId  # Its chain id.
+    height: int  # The height of its last block that was carried.
+    header: Hash  # The hash of that block's header.
+    export: Hash  # The SHA-256 of the export's `ledger.jsonl`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class UserRecord:
@@ -3046,7 +2497,636 @@ class WalletBankRecord:
     links: Links  # Version and hash links.
     tokens: List[TokenId]  # The deposit tokens in which the wallet is paid, in order of preference. It is empty if the owner has withdrawn the name.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord | WalletBankRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OriginRecord:
+    "A ledger's origin, and how much of it has been carried."
+    number: int  # The number of the origin, which is 1.
+    links: Links  # Version and hash links. The version is the number of steps so far.
+    origin: Origin  # The other ledger.
+    time_ms: int  # The time of the last transaction that was carried; 0 before the first.
+    is_finished: bool  # Whether the last step has been made, which opens the ledger.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord | WalletBankRecord | OriginRecord  # A version of a row of any table.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarriedLabel:
+    "The label that some postings of a carried transaction had, also by inheritance."
+    first: int  # The number of the first posting.
+    count: int  # The number of postings from that one on.
+    namespace: UserId  # The user who gave the label.
+    external_id: str | None = None  # The external id.
+    category: str | None = None  # The category.
+    metadata: Mapping[str, str] = dataclasses.field(default_factory=dict)  # Free-form pairs.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarriedTransaction:
+    "What a transaction of the origin did, with the ids of this ledger."
+    original: TransactionId | None = None  # Its id there. What completes an export has none.
+    time_ms: int  # Its time there, which its record here has too.
+    author: UserId  # The user who asked for it there.
+    rows: List[Record] = ()  # The versions that it wrote of the carried tables. Their links are ignored.
+    postings: List[Posting] = ()  # Its postings. Each keeps the index of its operation there.
+    labels: List[CarriedLabel] = ()  # The labels of the postings, in their order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarriedRow:
+    "A row of a user table."
+    writer: UserId  # The user whose storage quota holds it.
+    values: List[Value]  # One value for each column.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarriedBalance:
+    "The balance that a wallet must have once everything is carried."
+    wallet: WalletId  # The wallet.
+    token: TokenId  # The token.
+    balance_minor: Amount  # The balance.
+    overdraft_minor: Amount  # The overdraft.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarryStepBegin:
+    "Records the origin, and closes the ledger for everything else."
+    value: Origin
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarryStepTransaction:
+    "Repeats the effects of a transaction."
+    value: CarriedTransaction
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarryStepRows:
+    "Inserts rows into a user table. Their foreign keys are not checked, so any order will do."
+    relation: RelationId  # The table.
+    rows: List[CarriedRow]  # The rows.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class CarryStepBalances:
+    "Fails unless wallets have the balances of the origin, and nothing on hold."
+    value: List[CarriedBalance]
+
+CarryStep: TypeAlias = Literal["finish"] | CarryStepBegin | CarryStepTransaction | CarryStepRows | CarryStepBalances  # A step of a `carry` operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateUser:
+    "Registers a user, whose id is derived from the keys and the number. The author becomes its sponsor and may also open wallets for it."
+    access: Access  # Keys of the new user.
+    number: int  # Distinguishes several users with the same keys; 0 for the first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateWallet:
+    "Opens a wallet. Signed by its owner or the owner's sponsor."
+    owner: UserId  # The owner of the wallet.
+    number: int  # Distinguishes several wallets of one user; 0 for the first.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateToken:
+    "Creates a token."
+    symbol: str  # Short unique name, such as `JPY`.
+    name: str  # Long name.
+    decimals: int  # Decimal places of the display unit.
+    issuer: UserId  # The user who issues and redeems, and who holds every role not granted to others.
+    policy: Policy  # The token's charter, which is permanent and so must be stated. With an empty policy, nobody can ever freeze, seize, reverse or limit the token. A regulated issuer sets `freezable`, `seizable`, `reversal`, `credit`, and `amendments` to `controls`.
+    grants: List[Grant] = ()  # Initial role grants, in ascending order of role.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationIssue:
+    "Mints new money. Signed by the issuer."
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount_minor: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRedeem:
+    "Burns money. Signed by the issuer, who must own the wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    amount_minor: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationTransfer:
+    "Transfers money between two wallets. A payee at another bank gets that bank's token, at par. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount_minor: Amount  # The amount.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent, so it must not contain personal data.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRotateKeys:
+    "Replaces a user's keys. Signed by that user with its current keys."
+    user: UserId  # The user.
+    access: Access  # The new keys, effective from the next transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationParties:
+    "Declares co-signers of the whole transaction; must be its first operation. Later operations may spend from the wallets of any signer."
+    users: List[UserId]  # The 1 … 15 other signers in ascending order, excluding the author.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequire:
+    "Fails the whole transaction unless a condition holds at this point."
+    condition: Condition  # The condition.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReserve:
+    "Creates a hold, which sets the funds aside. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount_minor: Amount  # The amount to set aside.
+    expires_ms: int  # Last ledger time at which the payment can be captured. The funds are released after that.
+    agent: UserId | None = None  # The user who may capture or release the hold; the receiving wallet's owner if absent.
+    linked: bool = False  # Links this hold to the previous one in the transaction, so that they are captured or released together.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+    tolerance_minor: Amount = 0  # How much the agent may capture beyond the hold, such as a tip. It is not set aside, so that capture can be declined. A chain has no tolerance.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPost:
+    "Captures a hold and its whole chain. Signed by its agent."
+    pending: PendingId  # The first payment of the chain.
+    amount_minor: Amount | None = None  # The amount to capture; all that is on hold if absent.
+    keep_rest: bool = False  # Keeps the rest on hold for further captures. By default it is released.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationVoid:
+    "Releases a hold and its whole chain. Signed by its agent."
+    pending: PendingId  # The first payment of the chain.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationProposeBundle:
+    "Proposes a bundle on the ledger for the other parties to agree to."
+    parties: List[UserId]  # The 1 … 15 other parties in ascending order, excluding the author.
+    conditions: List[Condition] = ()  # The conditions that must hold when the bundle is paid.
+    legs: List[Leg]  # The payments, in execution order.
+    expires_ms: int  # Last ledger time at which a party can agree.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationAgreeBundle:
+    "Agrees to a bundle; the last agreement executes it. Signed by a party."
+    bundle: BundleId  # The bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDeclineBundle:
+    "Declines an open bundle. Signed by a party. As a system transaction, ends an expired one."
+    bundle: BundleId  # The bundle.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSchedule:
+    "Schedules a one-off or recurring payment, which the ledger executes when due. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # Receiving wallet.
+    amount_minor: Amount  # Amount of each payment.
+    first_ms: int  # First due date, as ledger time.
+    every: Recurrence | None = None  # The period; absent for a one-off payment.
+    times: int | None = None  # Total number of due dates; unlimited if absent. Requires `every`.
+    on_insufficient_funds: OnInsufficientFunds  # The behaviour when a payment cannot be made.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelSchedule:
+    "Cancels a scheduled payment. Signed by the payer, the payee or an operator."
+    schedule: ScheduleId  # The schedule.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetAttribute:
+    "Commits to a personal attribute that is stored off the ledger. Signed by the user or its sponsor."
+    user: UserId  # The user.
+    name: str  # Name, such as `legal_name`: `a`-`z`, `0`-`9`, `_`.
+    commitment: Hash  # `money::attribute_commitment`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationEraseAttribute:
+    "Declares that an attribute was erased from its off-ledger storage. Signed by the user or by the custodian who committed to it."
+    user: UserId  # The user.
+    name: str  # The attribute name.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetGuardians:
+    "Appoints the guardians who can replace the author's keys. If it has guardians already, the change waits for their delay, and each of them can veto it, unless enough of them sign."
+    grant: Grant  # The holders and threshold of the role `money::Role::Guardian`. Without holders, it removes the guardians.
+    delay_ms: int  # Length of the user's veto period, in milliseconds.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationAction:
+    "Requests an administrative action. Signed by holders of its role. The action executes immediately if enough of them sign; otherwise it becomes a proposal for the others to approve."
+    request: ActionRequest  # The action and its justification.
+    evidence: List[ReversalEvidence] = ()  # If the action names payments and executes immediately: a proof for each of their transactions, in the order in which it first names them.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationApproveAction:
+    "Approves a proposed action, which executes once it has enough approvals. Signed by a holder of its role."
+    action: ActionId  # The action.
+    evidence: List[ReversalEvidence] = ()  # If the action names payments and this approval executes it: a proof for each of their transactions, in the order in which it first names them.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRejectAction:
+    "Rejects a proposed or delayed action. Signed by a holder of its role, by its proposer, or by the user whose keys it would replace. As a system transaction, ends an expired proposal."
+    action: ActionId  # The action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationFinishAction:
+    "Executes an action whose delay has passed. Anyone may submit this."
+    action: ActionId  # The action.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSettleClaim:
+    "Pays a claim from the debtor's current balance. Anyone may submit this."
+    claim: ClaimId  # The claim.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayInterest:
+    "Pays the interest on a wallet's end-of-day balances, as a node has computed it. The period must be over, and begin after the wallet's last one. Signed by the issuer, and by the owner of the wallet that pays."
+    token: TokenId  # The token, which must have books.
+    wallet: WalletId  # The wallet whose balances bear the interest.
+    side: Side  # `credit` if the wallet earns interest on its credit balances, `debit` if it is charged on its debit balances.
+    counterparty: WalletId  # The wallet that pays or receives the interest.
+    terms: InterestTerms  # The period, rate, day count and rounding rule.
+    amount_minor: Amount  # The interest.
+    height: int  # The height at which it was computed. The operation fails if an entry of the wallet was back-dated since.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExpirePending:
+    "System operation: releases an expired hold and its whole chain."
+    pending: PendingId  # The first payment of the chain.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRunSchedule:
+    "System operation: executes a scheduled payment."
+    schedule: ScheduleId  # The schedule.
+    version: int  # Version of the schedule record that this run starts from, which gives each run a unique transaction id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationChangeMembership:
+    "Changes the cluster membership. Signed by as many governors as the genesis requires."
+    change: MembershipChange  # The change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationApplyNotice:
+    "System operation: applies a membership notice that members have signed."
+    notice: Notice  # The notice.
+    signatures: List[NoticeSignature]  # The members' signatures, in ascending order of member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDefine:
+    "Creates or alters a relation. Only its owner may alter it. Operators may create one, as may any user if token creation is open."
+    relation: RelationId | None = None  # The relation. On creation, optionally the number that it must be assigned.
+    expected: Hash  # Hash of the relation's record before the transaction; zero if this transaction creates it.
+    change: RelationChange  # The schema change.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationWrite:
+    "Changes rows of a user-defined table. Requires the corresponding permissions."
+    relation: RelationId  # The table.
+    definition: Hash  # Hash of the table record that the changes were planned against, as of before the transaction; zero if this transaction creates the table.
+    changes: List[RowChange]  # The changes, in order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCreateNetting:
+    "Creates a netting among banks in one token (`docs/concepts/netting.md`). Signed by the token's issuer."
+    token: TokenId  # The token.
+    context: Hash  # Digest of the members' off-ledger agreement.
+    members: List[NettingMember]  # 2 … `netting::MEMBERS_MAX` members, with distinct users.
+    timeouts: NettingTimeouts  # Time limits of each round.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayIntoNetting:
+    "Deposits into a member's confidential balance. Signed by the member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    from_: WalletId  # Paying wallet, which must be that of the member's account.
+    amount_minor: Amount  # The amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayOutOfNetting:
+    "Withdraws from a member's confidential balance. Signed by the member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    to: WalletId  # Receiving wallet, which must be that of the member's account.
+    amount_minor: Amount  # The amount.
+    proof: bytes  # Zero-knowledge proof that the balance covers the amount. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationOpenNettingRound:
+    "Opens the next round of a netting. Signed by a member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPostToNetting:
+    "Broadcasts a message to all members in a netting round. Signed by a member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    round: int  # Number of the round.
+    message: bytes  # At most `netting::MESSAGE_BYTES_MAX` bytes. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSettleNetting:
+    "Settles a round atomically for all members in the settlement. Signed by any member."
+    netting: NettingId  # The netting.
+    member: int  # Number of the submitting member.
+    settlement: bytes  # The settlement, with the consent and a proof of each member in it. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationNetPayments:
+    "Settles as many of these queued payments as the payers' funds and netting limits allow, moving only each wallet's net amount. Every node computes the same subset (Bech and Soramäki 2001). Payments that are no longer queued are skipped. Anyone may submit this."
+    token: TokenId  # The token.
+    schedules: List[ScheduleId]  # 1 … `netting::NETTED_MAX` payments, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLimitNetting:
+    "Caps a wallet's net outflow through the netting of queued payments from now on. Signed by its owner."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    to: WalletId | None = None  # The counterparty of a bilateral limit; absent for a multilateral limit.
+    max_amount_minor: Amount | None = None  # The limit; absent to lift it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetQuota:
+    "Sets one of a user's limits. Signed by an operator."
+    user: UserId  # The user.
+    resource: Resource  # The resource.
+    limit: int | None = None  # The limit, at most `quota::QUOTA_MAX`; absent for the default of the genesis.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSuspendUser:
+    "Suspends a user, who can then sign no transaction. Signed by an operator."
+    user: UserId  # The user, who must be neither an operator nor a governor of the cluster.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationResumeUser:
+    "Ends the suspension of a user. Signed by an operator."
+    user: UserId  # The user.
+    reason: Reason  # The justification.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelSchedules:
+    "Cancels the active and waiting schedules of one payer, at most `money::CANCELLED_SCHEDULES_MAX`. Signed by that user or an operator."
+    payer: UserId  # The owner of the paying wallets.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPurgeRelation:
+    "System operation: aborts an expired lease, or cleans up the next rows after a drop or a lease."
+    relation: RelationId  # The table.
+    version: int  # Version of the relation record that this step starts from, which gives each step a unique transaction id.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequireUnchanged:
+    "Fails the whole transaction if, above `height` and before this transaction, a table's record or one of the selected rows changed. A row is selected by its key or by its latest values."
+    relation: RelationId  # The table.
+    height: int  # The height at which the rows were read.
+    rows: List[RowSelection]  # The rows. Anything but single keys or all rows needs the permission to read the table.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationStage:
+    "A step of a change that is too large for one transaction. A transaction has at most one. Unless it publishes, the other operations can only be `parties` and conditions."
+    step: StagingStep  # The step.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLabel:
+    "Labels a user, a wallet or a payment. Labels are permanent in the history, so they must not contain personal data. The author must be the user, the wallet's owner, or their sponsor."
+    target: LabelTarget  # What is labelled.
+    external_id: str | None = None  # An id of at most 128 bytes from the author's own systems. It is unique among the author's ids for this kind of target, and cannot be changed. If absent, the target keeps the one that it has.
+    category: str | None = None  # A category of at most 64 bytes, which replaces the earlier one.
+    metadata: Mapping[str, str] = dataclasses.field(default_factory=dict)  # At most 16 pairs, with keys of at most 64 bytes and values of at most 256, which replace the earlier ones.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCloseWallet:
+    "Closes a wallet that is empty in all tokens. Signed by its owner."
+    wallet: WalletId  # The wallet.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRefund:
+    "Returns all or part of an earlier payment, without a fee. Signed by the owner of the wallet that received it."
+    payment: PaymentId  # The payment.
+    token: TokenId  # The payment's token.
+    from_: WalletId  # The wallet that received the payment.
+    to: WalletId  # The wallet that made the payment.
+    amount_minor: Amount  # The amount, which with earlier refunds must not exceed the payment.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+    evidence: bytes  # Inclusion proof of the payment, as a node serves it. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRegisterZone:
+    "Creates the light client of another zone, whose id follows from the two chain ids. Signed by as many governors as the genesis requires, or by an operator if there are no governors."
+    name: str  # A unique name of 1 to 32 characters of `a`-`z`, `0`-`9` and `-`, starting with a letter.
+    peer: ChainId  # Chain id of the other zone.
+    trust: ClientTrust  # The point from which the client follows it.
+    slots: int | None = None  # Maximum number of packets in flight to it: 1 … 65,536, which is the default.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReviveZone:
+    "Replaces what a client trusts, and makes it active if it is frozen or expired. Its packets are unaffected. Signed like `register_zone`."
+    client: ClientId  # The client.
+    trust: ClientTrust  # The point from which it follows its peer from now on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRelayPackets:
+    "Advances a client, and receives, acknowledges or times out the packets that the evidence decides. Anyone may submit this, as the first operation of a transaction."
+    client: ClientId  # The client of the zone that the evidence is from.
+    evidence: bytes  # An encoded `PacketEvidence`. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationReportMisbehaviour:
+    "Freezes a client whose peer has certified two headers of one height. Anyone may submit this, as the first operation of a transaction."
+    client: ClientId  # The client.
+    evidence: bytes  # An encoded `Misbehaviour`. JSON form: hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationZone:
+    "Binds, charges, recalls or pays money in zones (`docs/guides/zones.md`)."
+    operation: ZoneOperation  # The operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationContract:
+    "Deploys or calls a smart contract (`docs/guides/contracts.md`)."
+    operation: ContractOperation  # The operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationBridge:
+    "Sets up or uses a bridge to an EVM chain (`docs/guides/bridge.md`)."
+    operation: BridgeOperation  # The operation.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRevokeAuthority:
+    "Ends all standing authority that a user has given so far: its schedules, allowances, table grants, and its consent to open bundles, proposals and holds. Sent together with `rotate_keys`, or after a recovery, if the old keys were compromised. The user signs."
+    user: UserId  # The user.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationWindDownNetting:
+    "Ends a netting's rounds and deposits for good, so that its accounts can be closed. Signed by the token's issuer."
+    netting: NettingId  # The netting.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCloseNettingAccount:
+    "Pays a member's whole balance in a wound-down netting to its wallet, even a frozen one. Anyone may submit this with the blinding factor, or for the last open account. Otherwise the issuer must sign, after `netting::CLOSING_PERIOD_MS`."
+    netting: NettingId  # The netting.
+    member: int  # Number of the member.
+    amount_minor: Amount  # The member's balance, which can be zero.
+    blinding: Hash | None = None  # The blinding factor with which `amount` opens the commitment to the balance.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationIncreaseHold:
+    "Sets more money aside for an open hold. Signed by the owner of the paying wallet."
+    pending: PendingId  # The hold, which must not be in a chain.
+    token: TokenId  # The hold's token.
+    amount_minor: Amount  # The amount to add.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDecreaseHold:
+    "Releases a part of an open hold. Signed by its agent."
+    pending: PendingId  # The hold, which must not be in a chain.
+    amount_minor: Amount  # The amount to release. If nothing is left, the hold ends.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExtendHold:
+    "Postpones the expiry of an open hold and its whole chain. Signed by the owners of the paying wallets."
+    pending: PendingId  # The first payment of the chain.
+    expires_ms: int  # The new last ledger time at which it can be captured.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSplit:
+    "Pays several wallets at once. Each part is a payment with its own fee, and the limit per payment applies to their total. Signed by the owner of the paying wallet."
+    token: TokenId  # The token.
+    from_: WalletId  # Paying wallet.
+    amount_minor: Amount | None = None  # The total, without fees. If absent, it is all that the wallet has above its floor, less the fees. That never uses a credit line.
+    parts: List[SplitPart]  # 1 … `split::PARTS_MAX` payees. A part that comes to zero is left out.
+    reference: str = ''  # Payment reference of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationRequestPayment:
+    "Creates a payment request, which anyone who knows its id can pay once. Signed by the owner of the receiving wallet."
+    token: TokenId  # The token.
+    to: WalletId  # Receiving wallet.
+    amount_minor: Amount  # The amount.
+    expires_ms: int  # Last ledger time at which it can be paid.
+    reference: str = ''  # The payment's reference, of at most 64 bytes. It is public and permanent.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPayRequest:
+    "Pays an open payment request. It repeats the request's terms, so that the payer signs what it pays. Signed by the owner of the paying wallet."
+    request: PaymentRequestId  # The request.
+    token: TokenId  # The token that is paid: the request's, or that of another bank at par.
+    from_: WalletId  # Paying wallet.
+    to: WalletId  # The request's receiving wallet.
+    amount_minor: Amount  # The request's amount.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCancelRequest:
+    "Cancels an open payment request. Signed by the owner of the receiving wallet."
+    request: PaymentRequestId  # The request.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationExpireRequest:
+    "System operation: ends a payment request that nobody has paid in time."
+    request: PaymentRequestId  # The request.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationOpenBooks:
+    "Opens the books of a token (`docs/concepts/books.md`). Signed by its accountant."
+    token: TokenId  # The token.
+    time_zone: str  # The POSIX TZ rule that decides when a day ends, such as `JST-9`. It is permanent.
+    default_category: str  # The category of the wallets that are not classified, such as `liabilities:customers`. It is permanent. It and its ancestors are created with the normal side credit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationDefineCategory:
+    "Adds a category to a token's chart, for good. Signed by the accountant."
+    token: TokenId  # The token.
+    category: str  # 1 to 8 names joined by `:`, in at most 128 bytes. Its parent must exist.
+    normal_side: Side  # The side on which its balances normally are. Debit needs a policy that permits credit.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationClassify:
+    "Puts a wallet into a category of the chart. Signed by the accountant. If the normal side is debit, the wallet can pay without having funds, so the token's approver must sign too."
+    token: TokenId  # The token.
+    wallet: WalletId  # The wallet.
+    category: str  # The category.
+    since: Date | None = None  # The first date on which it applies; today if absent. It must not be in a closed period. It replaces the categories that the wallet had from then on.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationValueDate:
+    "Sets the value date of the operations that follow, which can be transfers, splits, issuances, redemptions and interest payments. A date before today needs the signature of the token's accountant."
+    date: Date  # The date, in the time zone of the token's books.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationImportEntries:
+    "Books a wallet's entries from another ledger against the issuance account, without fees or limits on payments. Signed by the issuer and the accountant. If the debits exceed the credits, the wallet's owner must sign too. Fails if another import has covered any day from the first entry to the last."
+    token: TokenId  # The token, which must have books.
+    wallet: WalletId  # The wallet.
+    entries: List[ImportedEntry]  # 1 … `books::IMPORTED_ENTRIES_MAX` entries.
+    import_: int = 0  # A number that the operations of one import share, so that they may have days in common. With 0, the operation is an import by itself.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetInterbankTerms:
+    "Sets one bank's terms for payments to and from another (`docs/concepts/interbank.md`). Signed by its token's issuer, and by the owner of its settlement wallet."
+    token: TokenId  # This bank's token.
+    other: TokenId  # The other bank's token. It and the settlement token must have the same decimal places.
+    terms: InterbankTerms  # The terms.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSetBank:
+    "Names a wallet's bank. What the wallet is paid in another bank's token then arrives in that of its own, at par. Signed by the wallet's owner, or by its sponsor if this transaction opens the wallet, and by an issuer or approver of each bank that it joins or has on record."
+    wallet: WalletId  # The wallet.
+    tokens: List[TokenId]  # The bank's token, or one for each currency; at most `interbank::BANKS_MAX`. With none, the wallet's bank is again the one whose token it has held.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationNetInterbank:
+    "Runs a netting round among a bank and all that netting agreements in one token connect to it. Each pays its net amount, as far as it can. Signed by the owner of the bank's settlement wallet."
+    token: TokenId  # The bank's token.
+    settlement_token: TokenId  # The settlement token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationConfirmSettlement:
+    "Confirms that another bank has settled elsewhere, such as in a confidential netting. Signed by the owner of the creditor's settlement wallet and, except in the mode `confidential`, by its issuer."
+    token: TokenId  # The creditor's token.
+    other: TokenId  # The debtor's token.
+    settled_minor: Amount  # The settled part of all that the creditor has ever received from the debtor. It is a running total, so a repeat cannot count twice.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationPrefundInterbank:
+    "Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet."
+    token: TokenId  # This bank's token.
+    other: TokenId  # The other bank's token.
+    amount_minor: Amount  # The new total, in the settlement token. It cannot be lowered below what the bank owes.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationCarry:
+    "Makes one step of carrying another ledger into this one, which must have been empty. An operator signs it, and it stands alone. `kanjo import` makes the steps from an export."
+    number: int  # The number of steps before this one.
+    step: CarryStep  # The step.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationSetBank | OperationNetInterbank | OperationConfirmSettlement | OperationPrefundInterbank | OperationCarry  # One operation of a transaction.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class TransactionBody:
+    "The signed part of a transaction."
+    version: int  # The first protocol version that has everything in this transaction. A ledger refuses the transaction until that version is active.
+    chain: ChainId  # Chain id of the ledger.
+    author: UserId  # The user who signs.
+    valid_until_ms: int  # Last ledger time at which the transaction can be accepted, in milliseconds since 1970-01-01 UTC.
+    salt: int  # A random value that distinguishes otherwise identical transactions.
+    operations: List[Operation]  # 1 … `OPERATIONS_MAX` operations, executed atomically.
+    idempotency_key: str | None = None  # 1 to 128 visible ASCII characters. Within the idempotency window, the ledger records only the first of the author's transactions that have this key.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Assertion:
+    "What a passkey has signed, and its public key."
+    point: bytes  # The credential's P-256 key, as a compressed SEC1 point. JSON form: 66 hexadecimal digits.
+    authenticator_data: bytes  # The authenticator data: 37 … 256 bytes. JSON form: hexadecimal.
+    client_data: bytes  # The client data, exactly as the browser serialised it: at most 1,024 bytes. JSON form: hexadecimal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class KeySignature:
+    "A signature over a transaction id by the key at index `key` of the author's `Access`."
+    key: int  # Zero-based index of the key.
+    assertion: Assertion | None = None  # What the authenticator signed, if the key is a passkey. For another key, the path of the transaction in a batch that was signed as one.
+    signature: bytes  # 64 bytes: Ed25519 `R ‖ s`, or ECDSA `r ‖ s` with low `s`. JSON form: 128 hexadecimal digits.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SignedTransaction:
+    "A body with its author's signatures."
+    body: TransactionBody  # The signed body.
+    signatures: List[KeySignature]  # Exactly as many signatures as the author's threshold, in ascending order of key position. With parties, key positions run through the author's keys and then each party's, and every signer must meet its own threshold. Empty if the author is `LEDGER`, and in the envelope of an Ethereum transaction.
 
 EvmVersion: TypeAlias = Literal["osaka"]  # The Ethereum hard fork whose rules contracts follow.
 

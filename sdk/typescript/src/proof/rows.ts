@@ -93,8 +93,11 @@ export function checkTransaction(
   ensure(record.id === id && proven.receipt.id === id, "wrong_transaction", "the parts are of different transactions");
   const witness = digest("kanjo/witness/1", encode(list(KeySignature), signed.signatures));
   ensure(record.witness === witness, "wrong_witness", "the signatures are not the recorded ones");
-  const isPlaced =
-    record.height === header.height && record.time_ms === header.time_ms && record.position === proven.position;
+  // A transaction that was carried from another ledger keeps its time.
+  const [first] = signed.body.operations;
+  const step = first?.type === "carry" && proven.receipt.result === "ok" ? first.step : undefined;
+  const timeMs = typeof step === "object" && "transaction" in step ? step.transaction.time_ms : header.time_ms;
+  const isPlaced = record.height === header.height && record.time_ms === timeMs && record.position === proven.position;
   ensure(isPlaced, "value_mismatch", "the transaction's height, time or position is wrong");
   const hash = recordHash({ table: "transaction", ...record });
   ensure(proven.receipt.transaction === hash, "receipt_mismatch", "the receipt is of another transaction");

@@ -56,10 +56,11 @@ export const TABLES = {
   close: "closes",
   interbank: "interbank_agreements",
   wallet_bank: "wallet_banks",
+  origin: "origins",
 } as const;
 
 /** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
-export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" | "wallet_bank" }>): string[] {
+export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" | "wallet_bank" | "origin" }>): string[] {
   switch (row.table) {
     case "user": return [bytesToHex(encode(ledger.UserId, row.id))];
     case "wallet": return [bytesToHex(encode(ledger.WalletId, row.id))];
@@ -97,5 +98,6 @@ export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet"
     case "accrual": return [bytesToHex(encode(ledger.WalletId, row.wallet)), bigEndian(row.token, 4)];
     case "interbank": return [bigEndian(row.token, 4), bigEndian(row.other, 4)];
     case "wallet_bank": return [bytesToHex(encode(ledger.WalletId, row.wallet))];
+    case "origin": return [bigEndian(row.number, 4)];
   }
 }

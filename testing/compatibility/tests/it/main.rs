@@ -3,6 +3,7 @@
 
 mod coverage;
 mod generator;
+mod moved;
 mod releases;
 mod services;
 mod storage;

@@ -17,11 +17,12 @@ const PINS: &[(&str, &str)] = &[
     ("0.1.0", "0b5e2a1f064314394feacc379b8b90eaa7115efb815456446b50bf82c8f2ca28"),
     ("0.1.0-services.tar.xz", "4177cab301156b4b48412e71f7e0d7bec4fb1d12adc77a3d7c5e4af9ba08228f"),
     ("0.1.0-storage.tar.xz", "eaeb6fdc143ec911a47a70932b54a15ec8788f904f830968aec10f979c3b1b82"),
+    ("earlier-answers.tar.xz", "0d4abd8900a646be829e77d4da52ad89c9097f415ec2bd18b64abd880e4162e6"),
     ("earlier-build.tar.xz", "d0c59f0ac94cf1020199101461a178ffb5a1c2e62f1d75a94f5c2fcb09a1d50d"),
     ("earlier-proofs.tar.xz", "d75596422c2f8c9d921d177972a5b5f4cb3c45e20e918a94d56522892ce713ff"),
 ];
 
-fn hash_tree(path: &Path) -> String {
+pub fn hash_tree(path: &Path) -> String {
     if !path.is_dir() {
         return hex::encode(Sha256::digest(fs::read(path).unwrap()));
     }

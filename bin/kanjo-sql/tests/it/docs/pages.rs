@@ -57,6 +57,7 @@ pages! {
     operating_cluster: "docs/operating/cluster.md",
     operating_message_queue: "docs/operating/message-queue.md",
     operating_monitoring: "docs/operating/monitoring.md",
+    operating_move: "docs/operating/move.md",
     operating_node: "docs/operating/node.md",
     operating_overload: "docs/operating/overload.md",
     operating_relayer: "docs/operating/relayer.md",

@@ -83,6 +83,7 @@ pub fn token_of_row(record: &Record) -> Option<TokenId> {
         | Record::Binding(_)
         | Record::BridgeTransfer(_)
         | Record::WalletBank(_)
+        | Record::Origin(_)
         | Record::User(_)
         | Record::Wallet(_)
         | Record::Transaction(_)
@@ -143,6 +144,7 @@ pub(super) fn token_of_operation(rows: &dyn Rows, operation: &Operation) -> Opti
             rows.record(Table::Actions, RowKey::item(action.0)).as_deref().and_then(token_of_row)
         }
         Operation::CreateUser { .. }
+        | Operation::Carry { .. }
         | Operation::CreateWallet { .. }
         | Operation::CreateToken(_)
         | Operation::RotateKeys { .. }

@@ -46,6 +46,17 @@ impl Lookup {
     }
 }
 
+/// The versions of labels that count. They cannot be back-dated. The default is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LabelCutoff {
+    /// Those of earlier blocks count.
+    pub(super) height: u64,
+    /// Below this height, a version is from another ledger, and older than its block.
+    pub(super) carried_until: u64,
+    /// Such a version counts if it is older than this.
+    pub(super) time_ms: u64,
+}
+
 /// Finds the categories of one token's wallets.
 pub struct Categories {
     token: TokenId,
@@ -53,9 +64,7 @@ pub struct Categories {
     height: u64,
     /// The last date whose classifications count.
     date: Option<Date>,
-    /// The first block whose labels do not count. They cannot be back-dated. With 0, they are not
-    /// looked at.
-    labels_before: u64,
+    labels_until: LabelCutoff,
     /// Whether labels only subdivide a category of the books, which is right without them.
     pub(super) are_labels_optional: bool,
     chart: BTreeSet<Arc<str>>,
@@ -73,12 +82,12 @@ fn intern(names: &mut BTreeSet<Arc<str>>, name: &str) -> Arc<str> {
 impl Categories {
     /// Begins the lookups for one token, as of a height and optionally a date.
     #[must_use]
-    pub fn new(token: TokenId, height: u64, date: Option<Date>, labels_before: u64) -> Self {
+    pub fn new(token: TokenId, height: u64, date: Option<Date>, labels_until: LabelCutoff) -> Self {
         Self {
             token,
             height,
             date,
-            labels_before,
+            labels_until,
             are_labels_optional: false,
             chart: BTreeSet::new(),
             labels: BTreeSet::new(),
@@ -89,7 +98,19 @@ impl Categories {
         if let Record::Classification(it) = record {
             return height <= self.height && self.date.is_none_or(|date| it.since <= date);
         }
-        height < self.labels_before
+        height < self.labels_until.height
+    }
+
+    fn counts_version(&self, LinkedVersion { view, .. }: &LinkedVersion) -> bool {
+        let LabelCutoff { carried_until, time_ms, .. } = self.labels_until;
+        let is_carried = matches!(view.record, Record::Label(_)) && view.height < carried_until;
+        self.counts(&view.record, view.height) || is_carried && view.time_ms < time_ms
+    }
+
+    /// Returns whether a label has a category that counts or not by a time that only the log has.
+    fn needs_time(&self, record: &Record, height: u64) -> bool {
+        let has_category = matches!(record, Record::Label(it) if it.category.is_some());
+        has_category && height < self.labels_until.carried_until
     }
 
     /// Returns the category that a classification has replaced, if that one counts.
@@ -128,7 +149,7 @@ impl Categories {
     ) -> Result<Lookup, E> {
         let classification = (Table::Classifications, RowKey::wallet_state(wallet, self.token));
         let subjects = [Some(LabelSubject::Wallet(wallet)), owner.map(LabelSubject::User)];
-        let has_labels = self.labels_before > 0;
+        let has_labels = self.labels_until.height.max(self.labels_until.carried_until) > 0;
         let subjects = subjects.into_iter().flatten().filter(|_| has_labels);
         let labels = subjects.map(|subject| (Table::Labels, RowKey::label(subject)));
         let mut earlier = Vec::new();
@@ -139,7 +160,7 @@ impl Categories {
                 if let Some(otherwise) = self.category_in(record) {
                     return Ok(Lookup { earlier, otherwise });
                 }
-            } else if record.version() > 1 {
+            } else if record.version() > 1 || self.needs_time(record, at.height) {
                 earlier.push(VersionLink::new(table, key, at));
             }
         }
@@ -156,7 +177,7 @@ impl Categories {
         mut read: impl FnMut(VersionLink) -> Result<LinkedVersion, E>,
     ) -> Result<Category, E> {
         for newest in lookup.earlier {
-            let counts = |it: &LinkedVersion| self.counts(&it.view.record, it.view.height);
+            let counts = |it: &LinkedVersion| self.counts_version(it);
             let is_wanted = |it: &LinkedVersion| counts(it) || self.replaced_in(it).is_some();
             let found = match walk_back(newest, &mut read, is_wanted) {
                 Err(_) if newest.table == Table::Labels && self.are_labels_optional => {
@@ -189,6 +210,7 @@ mod tests {
 
     const WALLET: WalletId = WalletId([1; 16]);
     const OWNER: UserId = UserId([2; 16]);
+    const BEFORE_6: LabelCutoff = LabelCutoff { height: 6, carried_until: 0, time_ms: 0 };
 
     fn label(subject: LabelSubject, version: u64, category: &str) -> Record {
         Record::Label(Box::new(LabelRecord {
@@ -214,7 +236,7 @@ mod tests {
 
     #[test]
     fn labels_beyond_the_limit_share_a_category() {
-        let mut categories = Categories::new(TokenId(1), 5, None, 6);
+        let mut categories = Categories::new(TokenId(1), 5, None, BEFORE_6);
         let mut label_of = |number: usize| {
             let row = label(LabelSubject::Wallet(WALLET), 1, &number.to_string());
             look_up(&mut categories, &[(row, 1)]).known().unwrap().label.clone().unwrap()
@@ -230,7 +252,7 @@ mod tests {
             (label(LabelSubject::Wallet(WALLET), 2, "later"), 9),
             (label(LabelSubject::User(OWNER), 1, "retail"), 1),
         ];
-        let lookup = look_up(&mut Categories::new(TokenId(1), 5, None, 6), &rows);
+        let lookup = look_up(&mut Categories::new(TokenId(1), 5, None, BEFORE_6), &rows);
         assert_eq!(lookup.earlier.iter().map(|it| it.at.height).collect::<Vec<_>>(), [9]);
         assert_eq!(lookup.otherwise.label.as_deref(), Some("retail"));
     }

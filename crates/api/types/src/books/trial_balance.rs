@@ -9,7 +9,7 @@
 //! - Balances and categories are those of the chosen date, as known at the chosen height.
 //! - Debits equal credits.
 
-use super::{Categories, Category, Lookup, TrialBalanceLine};
+use super::{Categories, Category, LabelCutoff, Lookup, TrialBalanceLine};
 use crate::history::{LinkedVersion, VersionLink};
 use crate::journal::{AccountKind, TotalTooLarge};
 use jiff::tz::TimeZone;
@@ -31,11 +31,13 @@ pub struct Cutoff {
     pub zone: TimeZone,
     /// The first block that can have an entry that does not count.
     pub first_undone: u64,
+    labels: LabelCutoff,
 }
 
 impl Cutoff {
     /// Finds the first block to undo. `first_height_from` returns the first height whose block has
-    /// at least a given time, and whether the block before it is held.
+    /// at least a given time, and whether the block before it is held. `carried_until` is the
+    /// height after the last transaction that is from another ledger.
     ///
     /// # Errors
     /// Fails if `first_height_from` does.
@@ -43,13 +45,20 @@ impl Cutoff {
         height: u64,
         date: Option<Date>,
         zone: TimeZone,
+        carried_until: u64,
         first_height_from: impl FnOnce(u64) -> Result<(u64, bool), E>,
     ) -> Result<Self, E> {
-        let after_date = date.map(|date| first_height_from(date.end_ms(&zone))).transpose()?;
+        let end_ms = date.map(|date| date.end_ms(&zone));
+        let after_date = end_ms.map(first_height_from).transpose()?;
         // If blocks that may be after the date were pruned, reading the last of them fails.
         let after_date = after_date.map(|(first, is_exact)| first - u64::from(!is_exact));
         let first_undone = after_date.unwrap_or(u64::MAX).min(height + 1);
-        Ok(Self { height, date, zone, first_undone })
+        let labels = LabelCutoff {
+            height: first_undone,
+            carried_until: carried_until.min(height + 1),
+            time_ms: end_ms.unwrap_or(u64::MAX),
+        };
+        Ok(Self { height, date, zone, first_undone, labels })
     }
 
     fn counts(&self, line: &JournalLine) -> bool {
@@ -97,8 +106,7 @@ impl TrialSums {
     /// Begins a trial balance. A token without books has no `default_category`.
     #[must_use]
     pub fn new(token: TokenId, cutoff: Cutoff, default_category: Option<String>) -> Self {
-        let mut categories =
-            Categories::new(token, cutoff.height, cutoff.date, cutoff.first_undone);
+        let mut categories = Categories::new(token, cutoff.height, cutoff.date, cutoff.labels);
         categories.are_labels_optional = default_category.is_some();
         Self {
             categories,

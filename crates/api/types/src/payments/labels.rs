@@ -79,6 +79,18 @@ pub fn posting_labels<H: History>(
     postings: &[Posting],
     wanted: &[u32],
 ) -> Result<PostingLabels, H::Error> {
+    if let Some(operation) = body.operations.first()
+        && let Some(carried) = operation.as_carried()
+    {
+        let reads_all = history.may_read_label(body, operation);
+        let label = |&number: &u32| {
+            let it = carried.label_of(number);
+            let it = it.filter(|it| reads_all || history.reads_for(it.namespace))?;
+            let label = Some(Arc::new(PaymentLabel::new(it.namespace, it.label())));
+            Some((number, PostingLabel { label, is_unavailable: false }))
+        };
+        return Ok(wanted.iter().filter_map(label).collect());
+    }
     let mut labels = PostingLabels::new();
     // Without this set, each operation that has no label would search the rest of the batch.
     let labelled: Option<BTreeSet<u32>> = (wanted.len() > 1).then(|| {

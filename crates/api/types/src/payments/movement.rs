@@ -13,6 +13,7 @@ use crate::history::VersionLink;
 use crate::journal::is_booked;
 use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::record::RowKey;
+use kanjo_types::transaction::carried;
 use kanjo_types::{Amount, ChainId, Operation, PaymentId, Record, Table, UserId, WalletId};
 
 /// A posting that changed what a wallet owns, or an attempt that failed. Setting money aside and
@@ -89,13 +90,14 @@ impl<'a> Movement<'a> {
         next.filter(|next| next.kind == PostingKind::Fee).map_or(Amount::ZERO, |fee| fee.amount)
     }
 
-    /// Returns the user who asked for it. The run of a schedule has no author of its own.
+    /// Returns the user who asked for it. The run of a schedule has no author of its own, and a
+    /// carried transaction keeps its own.
     #[must_use]
     pub fn author(self) -> UserId {
         let StoredTransaction { entry, body, .. } = self.transaction;
         match (body.operations.first(), entry.rows.first().map(|row| &row.record)) {
             (Some(Operation::RunSchedule { .. }), Some(Record::Schedule(it))) => it.payer,
-            _ => body.author,
+            _ => carried(&body.operations).map_or(body.author, |it| it.author),
         }
     }
 

@@ -17,7 +17,7 @@ mod writer;
 
 use crate::books::{books_of, signers_for};
 use check::Checker;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use jiff::tz::TimeZone;
 use kanjo_api::accounts::{AccountQuery, LabelView};
 use kanjo_cli_kit::args::parse_amount_or_zero;
@@ -48,30 +48,44 @@ use writer::Totals;
 /// Number of categories that one transaction defines.
 const DEFINITIONS_MAX: usize = 4_096;
 
+/// The arguments that name what is imported.
+const INPUTS: [&str; 5] = ["dir", "categories", "customers", "balances", "entries"];
+/// The arguments that only an import of CSV files has.
+const CSV_ARGUMENTS: [&str; 8] =
+    ["token", "FileArgs", "control_count", "control_sum", "name", "signers", "draft", "Options"];
+
 /// Options of `kanjo import`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("input").required(true).multiple(true).args(INPUTS))]
 #[command(after_help = "Example:\n  \
     kanjo import --token JPY --customers customers.csv --balances balances.csv --dry-run\n  \
     kanjo import --token JPY --customers customers.csv --balances balances.csv \\\n    \
-    --control-count 120000 --control-sum 8451200300\n\n\
+    --control-count 120000 --control-sum 8451200300\n  \
+    kanjo import ./moved\n\n\
     Files are CSV with a header. A positive amount is a credit, and a negative one a debit.\n\
     Nothing is written if any row is bad. To resume, repeat the command.\n\
     The issuer and the accountant sign. A credential needs the scopes 'submit' and 'read-all';\n\
-    with 'replicate', the import is faster.")]
+    with 'replicate', the import is faster. An operator signs the import of an export.")]
 pub struct ImportArgs {
-    /// Token symbol or number. Its books must be open.
-    #[arg(long, value_name = "SYMBOL")]
-    token: String,
+    /// A directory that 'kanjo export' has written, to load into a ledger that is new and empty.
+    #[arg(conflicts_with_all = CSV_ARGUMENTS)]
+    dir: Option<PathBuf>,
+    /// Where to list the ids that change with DIR. Default: DIR/new-ids.csv.
+    #[arg(long, value_name = "FILE", requires = "dir")]
+    ids: Option<PathBuf>,
+    /// The token of the CSV files, by symbol or number. Its books must be open.
+    #[arg(long, value_name = "SYMBOL", required_unless_present = "dir")]
+    token: Option<String>,
     #[command(flatten)]
     files: FileArgs,
     /// The number of accounts in the files, according to the old ledger.
-    #[arg(long, value_name = "N", required_unless_present = "dry_run")]
+    #[arg(long, value_name = "N", required_unless_present_any = ["dry_run", "dir"])]
     control_count: Option<u64>,
     /// The sum of their balances according to the old ledger: the credits less the debits.
     #[arg(
         long,
         value_name = "AMOUNT",
-        required_unless_present = "dry_run",
+        required_unless_present_any = ["dry_run", "dir"],
         allow_negative_numbers = true
     )]
     control_sum: Option<String>,
@@ -188,7 +202,7 @@ fn prepare(
     args: &ImportArgs,
     problems: &mut Problems,
 ) -> CliResult<Plan> {
-    let token = session.token(&args.token)?;
+    let token = session.token(args.token.as_deref().unwrap_or_default())?;
     let books = books_of(session, token.id)?;
     let time_zone = TimeZone::posix(&books.time_zone);
     let time_zone = time_zone.map_err(|error| CliError::new("bad_response", error))?;
@@ -203,6 +217,9 @@ fn prepare(
 
 /// Runs `kanjo import`.
 pub fn import(ctx: &Context, args: &ImportArgs) -> CliResult {
+    if let Some(dir) = &args.dir {
+        return crate::carry::import(ctx, dir, &args.keys, args.ids.clone(), args.dry_run);
+    }
     let session = ctx.session()?;
     let started = Instant::now();
     let mut problems = Problems::default();

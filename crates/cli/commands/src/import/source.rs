@@ -65,7 +65,6 @@ const ENTRIES: Schema = Schema {
 
 /// The files of an import.
 #[derive(Debug, Args)]
-#[group(required = true, multiple = true)]
 pub(super) struct FileArgs {
     /// Categories to add to the chart. Columns: category, normal_side.
     #[arg(long, value_name = "FILE")]

@@ -252,9 +252,9 @@ impl LedgerArgs {
         let first = operators.first().map_or_else(|| OPERATOR.to_owned(), |(name, _)| name.clone());
         let mut ledger = GenesisPlan::new(&self.name, operators)?;
         ledger.threshold = self.threshold;
-        self.rules.apply(&mut ledger);
         ledger.tokens = vec![vsm(&first)];
         ledger.wallets = vec![wallet_with_vsm(&first, supply)];
+        self.rules.apply(&mut ledger);
         Ok(ClusterPlan {
             threshold: ledger.governors_needed(),
             ledger,

@@ -7,10 +7,11 @@ use crate::admission::{
 };
 use crate::ops::governance::approval::reversers_of;
 use crate::state::{BlockContext, State};
+use kanjo_types::carry::CarryStep;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::quota::Resource;
 use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
-use kanjo_types::{Hash, TransactionBody, UserId, protocol};
+use kanjo_types::{Hash, Operation, TransactionBody, UserId, protocol};
 
 impl State {
     /// Runs every check that can refuse the transaction before its operations run. Returns the hash
@@ -54,12 +55,36 @@ impl State {
         }
         self.check_not_repeated(transaction, block.time_ms)?;
         self.check_validity(prepared, block.time_ms)?;
+        self.check_loading(body)?;
         body.ethereum().map_or(Ok(()), |(sender, raw)| self.check_ethereum(sender, raw, false))?;
         if self.is_block_full() {
             return Err(RefusalError::new(
                 Refusal::Overloaded,
                 "block: its work budget is used up",
             ));
+        }
+        Ok(())
+    }
+
+    /// Checks that a ledger which is loading gets its steps in order, and that nothing uses the
+    /// balances while a part of their history is missing.
+    fn check_loading(&self, body: &TransactionBody) -> Result<(), RefusalError> {
+        let origin = self.committed().origin();
+        let loading = origin.filter(|it| !it.is_finished);
+        if let [Operation::Carry { number, step }] = body.operations.as_slice() {
+            let next = match **step {
+                CarryStep::Begin(_) => origin.is_none().then_some(0),
+                _ => loading.map(|it| it.links.version),
+            };
+            let refusal =
+                || RefusalError::new(Refusal::CarryOutOfOrder, "body.operations[0].number");
+            return if next == Some(*number) { Ok(()) } else { Err(refusal()) };
+        }
+        let is_permitted = |operation: &Operation| {
+            matches!(operation, Operation::ChangeMembership { .. } | Operation::Parties { .. })
+        };
+        if loading.is_some() && !body.operations.iter().all(is_permitted) {
+            return Err(RefusalError::new(Refusal::LedgerLoading, "body.operations"));
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work::OPERATION;
 use kanjo_types::books::{
     BooksRecord, CATEGORIES_MAX, CATEGORY_SEPARATOR, CategoryRecord, ClassificationRecord,
-    CloseRecord, ClosingLine, ImportedDays, ImportedEntry, ReplacedCategory, lineage,
+    CloseRecord, ClosingLine, ImportedDays, ImportedEntry, lineage,
 };
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind, Side};
@@ -86,8 +86,7 @@ pub(crate) fn classify(
     tx.use_date(token, since)?;
     let (category, links) = (category.to_owned(), Links::default());
     let committed = tx.committed().get::<ClassificationRecord>(RowKey::wallet_state(wallet, token));
-    let replaced =
-        committed.map(|it| ReplacedCategory { category: it.category.clone(), since: it.since });
+    let replaced = committed.map(ClassificationRecord::as_replaced);
     tx.put(ClassificationRecord { wallet, token, links, category, normal_side, since, replaced });
     Ok(())
 }

@@ -5,6 +5,7 @@
 
 pub(crate) mod books;
 pub(crate) mod bridge;
+mod carry;
 pub(crate) mod contract;
 pub mod governance;
 pub(crate) mod interbank;
@@ -17,6 +18,7 @@ pub(crate) mod zone;
 
 use crate::ops::books::{classify, define_category, import_entries, open_books};
 use crate::ops::bridge::apply_bridge;
+use crate::ops::carry::carry;
 use crate::ops::contract::apply_contract;
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
 use crate::ops::governance::approval::{
@@ -63,7 +65,7 @@ use crate::ops::zone::binding::add_postings_to_bindings;
 use crate::ops::zone::client::{register_zone, report_misbehaviour, revive_zone};
 use crate::ops::zone::packet::relay_packets;
 use crate::transaction::{OperationResult, Transaction};
-use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, ROW_WRITTEN};
+use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, POSTING, ROW_WRITTEN};
 use kanjo_types::Operation;
 use kanjo_types::label::Label;
 use kanjo_types::outcome::ResultCode;
@@ -198,6 +200,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::ConfirmSettlement { token, other, settled } => {
             confirm_settlement(price(0)?, *token, *other, *settled)
         }
+        Operation::Carry { step, .. } => carry(price(POSTING * step.size())?, step),
         Operation::ChangeMembership { change } => {
             change_membership(price(64 * committed.membership().members.len())?, change)
         }

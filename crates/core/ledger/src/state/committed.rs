@@ -7,6 +7,7 @@ use crate::state::relation_index::{KeyIndexes, RelationIndex};
 use crate::state::relations::live;
 use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
+use kanjo_types::carry::OriginRecord;
 use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::membership::Membership;
 use kanjo_types::protocol;
@@ -130,6 +131,14 @@ impl<'a> Committed<'a> {
     /// Returns all rows of a table, whose size must be bounded.
     pub(crate) fn all(self, table: Table) -> impl Iterator<Item = &'a AuxiliaryRow> {
         partitions().flat_map(move |partition| self.0.auxiliary(table).rows(partition))
+    }
+
+    pub(crate) fn user_count(self) -> usize {
+        self.0.users().len()
+    }
+
+    pub(crate) fn origin(self) -> Option<&'a OriginRecord> {
+        (!self.is_empty(Table::Origins)).then(|| self.get(RowKey::origin()))?
     }
 
     pub(crate) fn count(self, table: Table) -> usize {

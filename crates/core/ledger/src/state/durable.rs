@@ -102,7 +102,7 @@ impl State {
         block.genesis_rows.iter().for_each(|row| self.install(row, at(0), time_ms));
         for (position, entry) in (0u32..).zip(&block.entries) {
             Remembered::of(entry).inspect(|remembered| self.remember(remembered));
-            entry.rows.iter().for_each(|row| self.install(row, at(position), time_ms));
+            entry.rows.iter().for_each(|row| self.install(row, at(position), entry.record.time_ms));
         }
         self.free_dropped_indexes();
         self.recovered_to(height, time_ms);

@@ -31,6 +31,7 @@ pub(crate) fn is_open(schedule: &ScheduleRecord) -> bool {
 
 /// Returns the ledger time, in milliseconds, at which the record's timer fires, and the operation
 /// that then runs.
+#[expect(clippy::too_many_lines, reason = "one arm for each table")]
 fn timer_of(record: &Record) -> Option<(u64, Operation)> {
     let version = record.version();
     match record {
@@ -111,6 +112,7 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
         | Record::Close(_)
         | Record::Interbank(_)
         | Record::WalletBank(_)
+        | Record::Origin(_)
         | Record::BridgeToken(_) => None,
     }
 }

@@ -17,6 +17,7 @@ pub(crate) struct Settings {
     operators: BTreeSet<UserId>,
     /// The users of the genesis if registration is open; otherwise none.
     pub genesis_users: BTreeSet<UserId>,
+    pub genesis_user_count: usize,
     pub default_quotas: Quotas,
     pub contracts: Option<ContractRules>,
     /// The users who may change the membership. `governors_needed` of them must sign together.
@@ -34,6 +35,7 @@ impl Settings {
         Self {
             chain,
             genesis_users: users.map(|user| UserId::derive(chain, &user.access, 0)).collect(),
+            genesis_user_count: genesis.users.len(),
             replay_window_ms: genesis.rules.replay_window_ms,
             idempotency_window_ms: genesis.rules.idempotency_window_ms,
             open_registration: genesis.rules.open_registration,

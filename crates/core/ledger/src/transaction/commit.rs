@@ -18,6 +18,7 @@ use kanjo_types::record::{
 };
 use kanjo_types::row::RowRecord;
 use kanjo_types::stored::{Entry, ImpliedKeys, Location, Row, hash_rows, spent_states};
+use kanjo_types::transaction::carried;
 use kanjo_types::{Hash, Operation, TokenId, TransactionId, UserId, WalletId, protocol};
 
 /// For each written wallet state, whether it is the next one that the operations name.
@@ -75,6 +76,8 @@ impl State {
         let (spent, named) =
             if failure.is_none() { write_set.spent(parts.operations) } else { Default::default() };
         let mut record = parts.record(block, position, spent);
+        let carried = carried(parts.operations).filter(|_| failure.is_none());
+        record.time_ms = carried.map_or(record.time_ms, |it| it.time_ms);
         if self.blinds_spent_states(block) {
             record.spent.iter_mut().for_each(SpentState::blind);
         }
@@ -84,7 +87,8 @@ impl State {
             assert!(write_set.postings.is_empty(), "a failed transaction moves no money");
         }
         let (rows, stored_postings) = if failure.is_none() || write_set.survives_failure {
-            (self.commit(write_set, &record, hash, &named), write_set.stored_postings())
+            let stored = if carried.is_some() { Vec::new() } else { write_set.stored_postings() };
+            (self.commit(write_set, &record, hash, &named), stored)
         } else {
             Default::default()
         };

@@ -185,6 +185,7 @@ impl Cost {
             | Record::Accrual(_)
             | Record::Interbank(_)
             | Record::WalletBank(_)
+            | Record::Origin(_)
             | Record::BridgeTransfer(_) => plain,
         }
     }

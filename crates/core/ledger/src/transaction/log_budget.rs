@@ -124,6 +124,7 @@ impl RowClass {
             | Record::Close(_)
             | Record::Interbank(_)
             | Record::WalletBank(_)
+            | Record::Origin(_)
             | Record::BridgeToken(_) => ordinary(),
         }
     }

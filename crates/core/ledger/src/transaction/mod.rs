@@ -78,6 +78,8 @@ pub(crate) struct Transaction<'a> {
     is_date_approved: bool,
     /// The first operation whose outcome depends on the funds of a user who did not sign.
     first_with_hidden_funds: Option<u32>,
+    /// Whether usage is counted but not limited, because another ledger has admitted it.
+    pub ignores_quotas: bool,
     /// Present if the transaction is unsigned and will be discarded.
     pub dry_run: Option<&'a RefCell<DryRunNotes>>,
     /// Present if the client that makes contract calls may not read every wallet.
@@ -101,6 +103,7 @@ impl<'a> Transaction<'a> {
             value_date: None,
             is_date_approved: false,
             first_with_hidden_funds: None,
+            ignores_quotas: false,
             dry_run: None,
             restriction: None,
             tracer: None,
@@ -176,6 +179,14 @@ impl<'a> Transaction<'a> {
         self.context = Context { author: user, parties: &[], ..outer };
         let result = rule(self);
         self.context = outer;
+        result
+    }
+
+    /// Runs `rule` as if the block had an earlier time.
+    pub(crate) fn at_time<T>(&mut self, time_ms: u64, rule: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.context.block.time_ms, time_ms);
+        let result = rule(self);
+        self.context.block.time_ms = outer;
         result
     }
 

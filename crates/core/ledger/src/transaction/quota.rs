@@ -63,7 +63,7 @@ impl Transaction<'_> {
         let allowed = record.limits(defaults).get(resource).max(before.get(resource));
         let used = record.used.get_mut(resource);
         *used = used.saturating_add(amount);
-        if *used > allowed {
+        if *used > allowed && !self.ignores_quotas {
             self.writes.is_over_quota = true;
         }
     }

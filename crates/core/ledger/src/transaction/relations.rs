@@ -47,6 +47,8 @@ pub(crate) struct RelationWrites {
     pub rows: BTreeMap<RowKey, Origin>,
     /// The tables that were redefined after rows had been written to them.
     pub rescanned: BTreeSet<RelationId>,
+    /// Whether the written rows are carried, so that their targets may still be to come.
+    pub may_dangle: bool,
     /// The open lease of which this transaction is a step.
     pub lease: Option<TransactionId>,
     /// The relations that this transaction has published.
@@ -64,7 +66,11 @@ impl RelationWrites {
 
     /// Returns `true` if there is any state to clear.
     pub(crate) fn is_used(&self) -> bool {
-        !self.is_untouched() || self.violation.is_some() || self.lease.is_some() || self.created > 0
+        !self.is_untouched()
+            || self.violation.is_some()
+            || self.lease.is_some()
+            || self.created > 0
+            || self.may_dangle
     }
 
     /// Returns the keys of a table's written rows.

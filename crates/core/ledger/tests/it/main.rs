@@ -7,6 +7,7 @@
 mod authentication;
 mod batch;
 mod block_validation;
+mod carry;
 pub mod common;
 mod contracts;
 mod language;

@@ -41,6 +41,9 @@ fn all_scenarios_pass_and_cover_every_result_code() {
         Refusal::EvidenceTooLarge,
         Refusal::HiddenBalance,
         Refusal::TooFewVoters,
+        Refusal::InvalidCarry,
+        Refusal::LedgerLoading,
+        Refusal::CarryOutOfOrder,
     ];
     let in_tables = |code: &&Refusal| !own_tests.contains(*code) && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);

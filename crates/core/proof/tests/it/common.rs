@@ -7,6 +7,7 @@ use kanjo_proof::{
     AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, Subtrees as _, merkle,
 };
 use kanjo_types::block::vote_digest;
+use kanjo_types::carry::{CarriedTransaction, CarryStep};
 use kanjo_types::genesis::{
     Cluster, GENESIS_VERSION_FIRST, GenesisUser, Rules, Voter, VoterEndpoint,
 };
@@ -248,6 +249,37 @@ impl Ledger {
             rows.push(created);
         }
         self.seal(transactions, receipts, rows);
+    }
+
+    /// Adds a block with a transaction that is carried from the time `carried_ms`, and whose record
+    /// has the time `recorded_ms`.
+    pub fn carry(&mut self, carried_ms: u64, recorded_ms: u64, result: ResultCode) {
+        let carried = CarriedTransaction {
+            original: None,
+            time_ms: carried_ms,
+            author: UserId(spread(1)),
+            rows: vec![user(7, Hash::ZERO)],
+            postings: Vec::new(),
+            labels: Vec::new(),
+        };
+        let height = self.blocks.len() as u64;
+        let step = Box::new(CarryStep::Transaction(carried));
+        let operations = vec![Operation::Carry { number: 1, step }];
+        let body = TransactionBody { version: 2, operations, ..self.transaction(height).body };
+        let signed = body.sign(&key(1));
+        let record = TransactionRecord {
+            id: signed.body.id(),
+            witness: signed.witness(),
+            height,
+            position: 0,
+            time_ms: recorded_ms,
+            author_record: Hash::ZERO,
+            spent: vec![],
+        };
+        let (id, transaction, rows_root) = (record.id, record.hash(), merkle::root(&[]));
+        let failed_operation = (!result.is_ok()).then_some(0);
+        let receipt = Receipt { id, transaction, result, failed_operation, rows_root, rows: 0 };
+        self.seal(vec![(signed, record)], vec![receipt], vec![Vec::new()]);
     }
 
     fn transaction(&self, number: u64) -> SignedTransaction {

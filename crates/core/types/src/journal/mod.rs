@@ -26,7 +26,7 @@ pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
 
 #[cfg(doc)]
 use crate::amount::SignedAmount;
-use crate::transaction::Operation;
+use crate::transaction::{Operation, carried};
 
 impl Posting {
     /// Returns the first posting of a successful operation with this index, if it follows from the
@@ -56,9 +56,12 @@ impl Posting {
 
 /// Returns all postings of a successful transaction: for each operation, the one that it implies
 /// and then its `stored` ones, which must be in order of operations. A transfer to another bank
-/// implies none, because its two legs are stored.
+/// implies none, because its two legs are stored. A carried transaction has all its own.
 #[must_use]
 pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
+    if let Some(carried) = carried(operations) {
+        return carried.postings.iter().cloned().collect();
+    }
     let (mut all, mut stored) = (Postings::new(), stored.iter().peekable());
     let mut value_date = None;
     for (index, operation) in (0u32..).zip(operations) {

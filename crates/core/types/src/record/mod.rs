@@ -181,7 +181,8 @@ pub struct TransactionRecord {
     pub height: u64,
     /// Zero-based position in the block.
     pub position: u32,
-    /// Ledger time, milliseconds since 1970-01-01 UTC.
+    /// Ledger time, milliseconds since 1970-01-01 UTC. It is that of the block, except that a
+    /// transaction which was carried from another ledger keeps its earlier time.
     pub time_ms: u64,
     /// Hash of the author's record, whose keys the signatures were verified against. Zero for
     /// self-registration and for system transactions. With several signers, it is the

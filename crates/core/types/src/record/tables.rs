@@ -15,6 +15,7 @@ use super::{
 };
 use crate::books::{AccrualRecord, BooksRecord, CategoryRecord, ClassificationRecord, CloseRecord};
 use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
+use crate::carry::OriginRecord;
 use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
 use crate::hash::Hash;
 use crate::id::{
@@ -795,6 +796,20 @@ tables! {
             key_visibility: KeyVisibility::Wallet,
             concerns: |it, who| who.owns(it.wallet),
             is_also_shown_to: |_, _| false,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// The ledger from which this one was carried, by its number.
+        Origins = 49, "origins", Origin(OriginRecord) {
+            key: [number],
+            key_form: KeyForm::Opaque,
+            plural: "origins", row_text: None,
+            unknown: UnknownRow::Record,
+            subjects: |_| { All: [()] },
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Public,
+            concerns: |_, _| false,
+            is_also_shown_to: |_, _| true,
             retirement: Retirement::Never, is_finished: |_| false,
         }
     }

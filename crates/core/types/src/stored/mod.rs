@@ -38,7 +38,7 @@ use crate::journal::{self, JournalError, Posting, Postings};
 use crate::outcome::ResultCode;
 use crate::record::{Record, SpentState, StateExtra, TransactionRecord, WalletStateRecord};
 use crate::row_key::RowKey;
-use crate::transaction::{Operation, SignedTransaction, id_of_body_bytes};
+use crate::transaction::{Operation, SignedTransaction, carried, id_of_body_bytes};
 use borsh::BorshDeserialize;
 use borsh::io::{Error, ErrorKind};
 use bytes::Bytes;
@@ -576,16 +576,16 @@ fn read_entry(
         spent.first().ok_or_else(|| invalid("blinded spent states, but none is listed"))?;
         spent.iter_mut().for_each(SpentState::blind);
     }
+    let operations = if result.is_ok() { operations.as_slice() } else { &[] };
     let record = TransactionRecord {
         id: TransactionId(Hash::ZERO),
         witness: Hash::ZERO,
         height: header.height,
         position,
-        time_ms: header.time_ms,
+        time_ms: carried(operations).map_or(header.time_ms, |it| it.time_ms),
         author_record,
         spent,
     };
-    let operations = if result.is_ok() { operations.as_slice() } else { &[] };
     let stored_postings = read_postings(input, operations.len())?;
     let postings = journal::all_postings(operations, &stored_postings);
     let hash_input = HashInput { body_length: body_length(&raw, &transaction), postings };

@@ -19,6 +19,7 @@ use crate::access::{Access, KeySignature};
 use crate::amount::Amount;
 use crate::books::ImportedEntry;
 use crate::bridge::BridgeOperation;
+use crate::carry::{CarriedTransaction, CarryStep};
 use crate::codec::{self, read_ascending};
 use crate::contract::{Address, ContractOperation};
 use crate::date::Date;
@@ -717,6 +718,14 @@ pub enum Operation {
         #[serde(rename = "amount_minor")]
         amount: Amount,
     },
+    /// Makes one step of carrying another ledger into this one, which must have been empty. An
+    /// operator signs it, and it stands alone. `kanjo import` makes the steps from an export.
+    Carry {
+        /// The number of steps before this one.
+        number: u64,
+        /// The step.
+        step: Box<CarryStep>,
+    },
 }
 
 crate::compiled_once!(Operation);
@@ -861,7 +870,21 @@ impl SignedTransaction {
     }
 }
 
+/// Returns the transaction that `operations` carry from another ledger, if they do.
+#[must_use]
+pub fn carried(operations: &[Operation]) -> Option<&CarriedTransaction> {
+    let [operation] = operations else { return None };
+    operation.as_carried()
+}
+
 impl Operation {
+    /// Returns the transaction that the operation carries from another ledger, if it does.
+    #[must_use]
+    pub fn as_carried(&self) -> Option<&CarriedTransaction> {
+        let Self::Carry { step, .. } = self else { return None };
+        if let CarryStep::Transaction(it) = &**step { Some(it) } else { None }
+    }
+
     /// Returns whether the operation only checks something.
     #[must_use]
     pub fn is_condition(&self) -> bool {

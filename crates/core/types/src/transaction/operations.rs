@@ -22,6 +22,7 @@ use super::{
 use crate::amount::Amount;
 use crate::books::{check_category, check_imported, check_time_zone};
 use crate::bridge::BridgeOperation;
+use crate::carry::CarryStep;
 use crate::field::{
     ValidationResult, check_each, check_payment, check_positive, check_reference, check_token,
 };
@@ -672,6 +673,19 @@ operations! {
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::None, proofs: 0, volatile: [],
         cost: Cost::Ordinary, has_dry_run: false,
+    }
+
+    // It has the rows of many users, who read their own through the rules for rows and postings.
+    Self::Carry { number, step } => {
+        checks: [check_number(*number, "number"), within("step", step.check())],
+        names: |_| false,
+        discloses: match **step {
+            CarryStep::Rows { relation, .. } => Disclosure::Rows(relation),
+            _ => Disclosure::Nothing,
+        },
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::Other(step.key_count()), proofs: 0, volatile: [],
+        cost: Cost::Rows(step.size()), has_dry_run: false,
     }
 }
 

@@ -34,11 +34,12 @@ impl TransactionBody {
     /// Returns the first protocol version that has everything in `operations`.
     #[must_use]
     pub fn version_for(operations: &[Operation]) -> u8 {
-        let removes_guardians = |operation: &Operation| match operation {
+        let is_new = |operation: &Operation| match operation {
             Operation::SetGuardians { grant, .. } => grant.holders.is_empty(),
+            Operation::Carry { .. } => true,
             _ => false,
         };
-        if operations.iter().any(removes_guardians) { protocol::SECOND } else { protocol::FIRST }
+        if operations.iter().any(is_new) { protocol::SECOND } else { protocol::FIRST }
     }
 
     /// Performs all stateless validation: version, counts, amounts, strings and keys.
@@ -69,6 +70,10 @@ impl TransactionBody {
             let parties = match operation {
                 Operation::Parties { .. } if position > 0 => Err("users"),
                 Operation::Parties { users } => self.check_excludes_author(users, "users"),
+                Operation::Carry { .. } if self.operations.len() > 1 => {
+                    let field = format!("operations[{position}].type");
+                    return Err(RefusalError::new(Refusal::InvalidCarry, field));
+                }
                 Operation::ProposeBundle { parties, .. } => {
                     self.check_excludes_author(parties, "parties")
                 }

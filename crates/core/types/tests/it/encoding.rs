@@ -105,7 +105,8 @@ fn generate_vectors() -> Vec<Vector> {
         .chain(accounts::operations())
         .chain(zones::operations())
         .chain(values::banking::operations())
-        .chain(contracts::operations());
+        .chain(contracts::operations())
+        .chain(values::carry::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
         all.push(vector("Operation", name, &operation, &[]));
@@ -130,7 +131,8 @@ fn generate_vectors() -> Vec<Vector> {
     let auxiliary_records = auxiliary_records
         .chain(zones::records())
         .chain(contracts::records())
-        .chain(values::banking::records());
+        .chain(values::banking::records())
+        .chain(values::carry::records());
     for (name, record) in records().into_iter().chain(auxiliary_records) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {

@@ -23,7 +23,7 @@ use kanjo_replica::history::Absence;
 use kanjo_store::index::{Index, IndexEntry};
 use kanjo_store::log::ReadError;
 use kanjo_types::Operation;
-use kanjo_types::journal::PostingKind;
+use kanjo_types::journal::{Posting, PostingKind};
 use kanjo_types::stored::{Entry, Row};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -132,10 +132,10 @@ pub fn add_index_entries<'a>(
                 {
                     add_posting(index, PostingKind::Payment, reference);
                 }
+                let carried = operation.as_carried().filter(|_| !has_failed);
+                add_postings(carried.map_or(&[], |it| &it.postings), &mut add_posting);
             }
-            // The two legs between banks count once.
-            let stored = entry.stored_postings.iter().filter(|it| it.to.other_token().is_none());
-            stored.for_each(|it| add_posting(it.operation, it.kind, &it.reference));
+            add_postings(&entry.stored_postings, &mut add_posting);
         }
         index_items.append(&mut top_ups);
         terms.add_entry(entry);
@@ -147,6 +147,12 @@ pub fn add_index_entries<'a>(
         index_items.extend(states.filter_map(|it| index_keys::state_version_entry(it, record)));
     }
     payments
+}
+
+/// Calls `add` with the operation, kind and reference of each. The legs between banks count once.
+fn add_postings(postings: &[Posting], add: &mut impl FnMut(u32, PostingKind, &str)) {
+    let counted = postings.iter().filter(|it| it.to.other_token().is_none());
+    counted.for_each(|it| add(it.operation, it.kind, &it.reference));
 }
 
 /// Decodes the operations of a transaction, one at a time.

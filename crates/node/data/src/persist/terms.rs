@@ -99,6 +99,14 @@ impl TermList {
             } else if let Operation::Refund(refund) = operation {
                 self.add(Term::Original(refund.payment.transaction));
             }
+        } else if let Some(carried) = operation.as_carried() {
+            self.add(Term::Author(carried.author));
+            for posting in &carried.postings {
+                self.add_posting(posting);
+                self.add_kinds(KindFacts::of(posting));
+            }
+            let ids = carried.labels.iter().filter_map(|it| it.external_id.as_deref());
+            self.0.extend(ids.map(|id| Term::ExternalId(id).digest()));
         } else if let Operation::Action { evidence, .. }
         | Operation::ApproveAction { evidence, .. } = operation
         {

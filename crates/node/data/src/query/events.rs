@@ -128,6 +128,12 @@ fn may_concern(entry: &Entry, wallet: WalletId) -> bool {
     !entry.result.is_ok() || entry.rows.iter().any(may_concern)
 }
 
+/// Returns whether a transaction repeats what happened on another ledger. It has no events, because
+/// a consumer has acted on those of the other ledger and must not do so twice.
+fn is_carried(entry: &Entry) -> bool {
+    entry.rows.iter().any(|row| matches!(row.record, Record::Origin(_)))
+}
+
 impl EventScan<'_> {
     /// Returns a page of the events after `after`, whose block must be final.
     pub fn page(&self, after: EventId) -> Result<EventPage, EventScanError> {
@@ -178,7 +184,7 @@ impl EventScan<'_> {
         after: EventId,
         roles: &RoleCache,
     ) -> Result<Vec<Event>, EventScanError> {
-        if self.wallet.is_some_and(|wallet| !may_concern(entry, wallet)) {
+        if is_carried(entry) || self.wallet.is_some_and(|wallet| !may_concern(entry, wallet)) {
             return Ok(Vec::new());
         }
         let (viewer, ledger) = (self.viewer, &*self.reader.ledger);

@@ -170,6 +170,6 @@ impl LogArchive {
         let entry =
             block.entry(position).map_err(|source| HistoryError::Decode { height, source })?;
         let row = link.find(&entry.rows).ok_or(HistoryError::NoSuchVersion { height })?;
-        Ok(LinkedVersion::new(row, link.at, block.header.time_ms, entry.record.id))
+        Ok(LinkedVersion::new(row, link.at, entry.record.time_ms, entry.record.id))
     }
 }

@@ -162,6 +162,15 @@ pub fn first_height_from(reader: &Reader, time_ms: u64) -> Result<(u64, bool), H
     Ok((low, is_exact))
 }
 
+/// Returns the height after the last carried transaction, or 0. Below it, a transaction can be
+/// older than its block.
+#[must_use]
+pub fn carried_until(reader: &Reader) -> u64 {
+    let ledger = reader.ledger.read();
+    let origin = ledger.auxiliary(Table::Origins).get(&RowKey::origin());
+    origin.map_or(0, |row| row.location().height + 1)
+}
+
 /// Returns the first height under a protocol version, or `u64::MAX` if that is not active.
 fn first_height_of(reader: &Reader, version: u8) -> u64 {
     let ledger = reader.ledger.read();
@@ -187,7 +196,7 @@ impl Bounds {
     ) -> Result<Self, HistoryError> {
         let end = match time_ms.end {
             u64::MAX => reader.tip().height + 1,
-            to_ms => first_height_from(reader, to_ms)?.0,
+            to_ms => first_height_from(reader, to_ms)?.0.max(carried_until(reader)),
         };
         let floor = match time_ms.start {
             0 => 0,

@@ -216,6 +216,8 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     // These are read in `books` and `interbank`.
     tables.extend([Table::Books, Table::Categories, Table::Classifications, Table::Accruals]);
     tables.extend([Table::Closes, Table::InterbankAgreements, Table::WalletBanks]);
+    // `kanjo import` reads this one.
+    tables.push(Table::Origins);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

@@ -140,7 +140,15 @@ fn heights_of_times(
     let from = find(first.prefix.first().map_or(first.lower.as_ref(), Bound::Included), false)?;
     let end = find(last.prefix.first().map_or(last.upper.as_ref(), Bound::Included), true)?;
     let from = from.filter(|(_, is_exact)| *is_exact).map_or(0, |(height, _)| height);
-    Ok((from, end.map_or(u64::MAX, |(height, _)| height)))
+    let carried_until = carried_until(scope)?;
+    Ok((from, end.map_or(u64::MAX, |(height, _)| height.max(carried_until))))
+}
+
+/// Returns the height after the last carried transaction, or 0. Below it, a transaction can be
+/// older than its block.
+pub(crate) fn carried_until(scope: &Scope) -> Result<u64> {
+    let origin = scope.snapshot.get(Table::Origins, &RowKey::origin()).sql()?;
+    Ok(origin.map_or(0, |row| row.at().height + 1))
 }
 
 /// Returns a height below which the wallets of a scan did not exist, and so have no journal lines.

@@ -3,7 +3,7 @@
 //! from the statement's snapshot, as it does from the node's rows for `GET /v1/trial-balance`.
 
 use super::cursor::{KeyScan, batched};
-use super::log_scan::{BlockScan, first_height_from};
+use super::log_scan::{BlockScan, carried_until, first_height_from};
 use super::names::LEDGER_SCHEMA;
 use super::read_rows::{books_of, token_unit};
 use super::rows::TokenCache;
@@ -90,7 +90,8 @@ impl TrialScan<'_> {
                 first_height_from(self.scope, time_ms, self.env).map(|it| *new.insert(it))
             }
         };
-        let cutoff = Cutoff::new(self.height, self.date, zone, first_height)?;
+        let cutoff =
+            Cutoff::new(self.height, self.date, zone, carried_until(self.scope)?, first_height)?;
         let mut sums = TrialSums::new(token.id, cutoff, books.map(|it| it.default_category));
         sums.add_supply(token, at);
         self.tokens.insert(token.id, sums);

@@ -120,7 +120,12 @@ def _check_transaction(
     require(
         record.witness == witness.hex(), "wrong_witness", "the signatures are not the recorded ones"
     )
-    is_same = (record.height, record.time_ms) == (header.height, header.time_ms)
+    time_ms = header.time_ms
+    match body.operations:
+        # A transaction that was carried from another ledger keeps its time.
+        case [t.OperationCarry(step=t.CarryStepTransaction(value=carried))]:
+            time_ms = carried.time_ms if receipt.receipt.result == "ok" else time_ms
+    is_same = (record.height, record.time_ms) == (header.height, time_ms)
     is_same = is_same and record.position == receipt.position
     require(is_same, "value_mismatch", "the record has another height, time or position")
     leaf = rows.record_hash(record)

@@ -8,6 +8,7 @@ mod bank;
 mod bridge;
 mod events;
 mod manager;
+mod moved;
 mod sql;
 mod terminal;
 mod tls;

@@ -75,7 +75,7 @@ pub(super) fn check_constraints(
     }
     let mut links = BTreeMap::new();
     for (of, row) in rows() {
-        let targets = checker.targets(of.table, row, is_staged)?;
+        let targets = checker.targets(of.table, row, is_staged || writes.may_dangle)?;
         if !targets.is_empty() && writes.rows.contains_key(&row.key) {
             links.insert(row.key, targets);
         }

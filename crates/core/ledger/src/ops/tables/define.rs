@@ -12,6 +12,7 @@ use crate::ops::tables::{
 use crate::state::relation_index::references_of;
 use crate::state::relations::working_rows;
 use crate::transaction::{OperationResult, Transaction};
+use crate::work::DEFINITION;
 use kanjo_types::invariant::narrow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::Table;
@@ -35,6 +36,33 @@ pub(crate) fn define(
         changed.map_err(|code| note(tx, Failure::new(code, number)))?
     };
     stage_definition(tx, record);
+    Ok(())
+}
+
+/// Creates a relation as another ledger had it, or gives one that has no rows yet its definition. A
+/// dropped one only keeps its number taken.
+pub(crate) fn carry_relation(tx: &mut Transaction<'_>, record: &RelationRecord) -> OperationResult {
+    tx.charge_work(DEFINITION)?;
+    let grantees = record.grants.iter().filter_map(|grant| grant.to);
+    tx.check_users_known(&Vec::from_iter(grantees.chain([record.owner, record.creator])))?;
+    check_table_grants(&record.grants)?;
+    if record.comment.as_ref().is_some_and(|text| text.len() > COMMENT_BYTES_MAX) {
+        return Err(ResultCode::LimitExceeded);
+    }
+    if !record.dropped {
+        record.check_name()?;
+        record.kind.check()?;
+        record.table().map_or(Ok(()), kanjo_expression::check_patterns)?;
+    }
+    let next = tx.committed().count(Table::Relations) + tx.writes.relations.created as usize + 1;
+    if record.number.0 as usize == next && record.number.0 <= RELATION_ID_MAX {
+        tx.writes.relations.created += 1;
+    } else if latest_relation(tx, record.number).is_none_or(|old| old.dropped)
+        || tx.committed().rows_of(record.number).next().is_some()
+    {
+        return Err(ResultCode::CarryMismatch);
+    }
+    stage_definition(tx, record.clone());
     Ok(())
 }
 

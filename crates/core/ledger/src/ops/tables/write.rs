@@ -13,6 +13,7 @@ use crate::state::table::Row as _;
 use crate::transaction::relations::Origin;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_expression::{WorkBudget, holds};
+use kanjo_types::carry::CarriedRow;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{Record, RowKey, Table};
@@ -54,6 +55,21 @@ pub(crate) fn write_table(
     });
     checked.map_err(|code| note(tx, Failure::new(code, relation)))?;
     write_rows(tx, relation, changes)
+}
+
+/// Inserts rows that another ledger had, each in the name of its writer.
+pub(crate) fn carry_rows(
+    tx: &mut Transaction<'_>,
+    relation: RelationId,
+    rows: &[CarriedRow],
+) -> OperationResult {
+    current_relation(tx, relation)?;
+    tx.writes.relations.may_dangle = true;
+    rows.iter().try_for_each(|CarriedRow { writer, values }| {
+        tx.check_users_known(&[*writer])?;
+        let insert = [RowChange::Insert { values: values.clone() }];
+        tx.on_behalf_of(*writer, |tx| write_rows(tx, relation, &insert))
+    })
 }
 
 /// Adds the row versions that the changes produce to the write set.

@@ -76,10 +76,22 @@ impl Transaction<'_> {
         token: TokenId,
         limit: Amount,
     ) -> OperationResult {
+        let has_risen = self.recount_credit(wallet, token, limit)?;
+        self.check_supply(token, has_risen)
+    }
+
+    /// Works like [`Transaction::count_credit_limit`], whatever the supply cap. Returns whether the
+    /// wallet's credit has risen.
+    pub(crate) fn recount_credit(
+        &mut self,
+        wallet: WalletId,
+        token: TokenId,
+        limit: Amount,
+    ) -> Result<bool, ResultCode> {
         let overdraft = self.current_state(wallet, token).1.overdraft;
         let before = self.terms(wallet, token).credit.max(overdraft);
         self.count_credit(token, before, limit.max(overdraft))?;
-        self.check_supply(token, limit > before)
+        Ok(limit > before)
     }
 
     /// Counts a change of a wallet's overdraft. One that falls cannot fail.

@@ -11,6 +11,7 @@
 
 pub(super) mod balance;
 mod banks;
+mod carried;
 mod checks;
 mod contracts;
 pub(crate) mod credit;
@@ -242,9 +243,10 @@ impl Transaction<'_> {
             })?;
         }
         self.book_supply(&movement.posting)?;
-        // An import checks the supply once, after all of its entries: see `move_imported`.
+        // These check the supply once, after all their postings.
+        let checks_later = matches!(movement.reason, MoveReason::Import | MoveReason::Carried);
         let changes_supply = from.changes_supply() || to.changes_supply();
-        if changes_supply && amount > Amount::ZERO && movement.reason != MoveReason::Import {
+        if changes_supply && amount > Amount::ZERO && !checks_later {
             // A reversal from another bank only returns what this one had issued before.
             let is_capped = from.changes_supply() && movement.reason != MoveReason::Reversal;
             self.check_supply(token, is_capped)?;

@@ -136,6 +136,8 @@ reasons! {
     ApprovedRedeem:    Na   Yes  Yes  Na   Yes  Na   Na   Na   Yes  No   No   Yes  Na;
     /// Imported entry
     Import:            No   No   Yes  Yes  Yes  Yes  Na   Yes  Yes  No   No   Sum  Sum;
+    /// History that is carried from another Kanjo ledger, whose rules it has passed
+    Carried:           No   No   No   No   No   No   Na   No   No   No   No   No   No;
     /// Settlement between two banks
     Settlement:        No   Yes  Yes  Yes  Yes  Yes  Na   Yes  Yes  Yes  Yes  Yes  Yes;
     /// Prefunding of a bank's debt to another

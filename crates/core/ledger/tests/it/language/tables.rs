@@ -535,8 +535,11 @@ impl ScenarioState {
     }
 }
 
-/// Codes that no small scenario can produce. See `tests/it/tables.rs` for the limits on tables.
-pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 7] = [
+/// Codes that no small scenario can produce. See `tests/it/tables.rs` for the limits on tables, and
+/// `tests/it/carry.rs` for a ledger that takes over another.
+pub const NOT_COVERED_BY_SCENARIOS: [ResultCode; 9] = [
+    ResultCode::LedgerNotEmpty,
+    ResultCode::CarryMismatch,
     ResultCode::LimitExceeded,
     ResultCode::TokensExhausted,
     ResultCode::CallerFrozen,

@@ -62,6 +62,22 @@ fn summary(statement: &Statement) -> Value {
     json!({ "at": statement.at, "trust": statement.trust })
 }
 
+/// A transaction that is carried from another ledger has its own time, unless it has failed.
+fn carried(all: &mut Vectors) {
+    use kanjo_types::ResultCode::{CarryMismatch, Ok};
+    for (name, is_own_time, result, verdict) in [
+        ("carried transaction", true, Ok, ACCEPTED),
+        ("carried transaction with the time of its block", false, Ok, "value_mismatch"),
+        ("failed carried transaction", false, CarryMismatch, ACCEPTED),
+        ("failed carried transaction with its own time", true, CarryMismatch, "value_mismatch"),
+    ] {
+        let mut ledger = Ledger::new(3, Vec::new());
+        let (own_ms, block_ms) = (ledger.genesis.time_ms - 1_000, ledger.genesis.time_ms + 1);
+        ledger.carry(own_ms, if is_own_time { own_ms } else { block_ms }, result);
+        all.add_plain(name, &ledger, ledger.transaction_proof(1, 0), verdict);
+    }
+}
+
 /// Returns the file's text, with one genesis or vector per line.
 fn generate() -> String {
     let mut all = Vectors::default();
@@ -72,6 +88,7 @@ fn generate() -> String {
     forged::add(&mut all);
     chains::add(&mut all);
     statements::add(&mut all);
+    carried(&mut all);
     let geneses = all.geneses.iter().map(|(chain, it)| format!("{}:{}", json!(chain), json!(it)));
     let vectors = all.vectors.iter().map(Value::to_string);
     let (geneses, vectors): (Vec<_>, Vec<_>) = (geneses.collect(), vectors.collect());

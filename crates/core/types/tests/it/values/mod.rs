@@ -4,6 +4,7 @@
 pub mod accounts;
 pub mod auxiliary;
 pub mod banking;
+pub mod carry;
 pub mod cluster;
 pub mod contracts;
 pub mod money;

@@ -55,6 +55,18 @@ final class Inclusions {
     Merkle.checkInclusion(Ids.receipt(proven.receipt()), proven.position(), size, proven.path(), header.receiptsRoot(), "receipts");
   }
 
+  /** Returns the time of the header, or that which a transaction carried from another ledger keeps. */
+  private static long timeOf(Header header, ProvenTransaction proven, ProvenReceipt receipt) {
+    List<Operation> operations = proven.signed().body().operations();
+    if (receipt.receipt().result() == ResultCode.OK
+        && operations.size() == 1
+        && operations.getFirst() instanceof Operation.Carry carry
+        && carry.step() instanceof CarryStep.Transaction carried) {
+      return carried.value().timeMs();
+    }
+    return header.timeMs();
+  }
+
   /** Checks a transaction against the header and a receipt that has been checked. */
   static void checkTransaction(Header header, ProvenTransaction proven, ProvenReceipt receipt) {
     TransactionRecord record = proven.record();
@@ -62,7 +74,7 @@ final class Inclusions {
     Hash id = Ids.transaction(proven.signed().body());
     check(record.id().equals(id) && receipt.receipt().id().equals(id), "wrong_transaction", "the record or receipt has another id");
     check(record.witness().equals(Ids.witness(proven.signed())), "wrong_witness", "the record is of other signatures");
-    boolean isInPlace = record.height() == header.height() && record.timeMs() == header.timeMs() && record.position() == receipt.position();
+    boolean isInPlace = record.height() == header.height() && record.timeMs() == timeOf(header, proven, receipt) && record.position() == receipt.position();
     check(isInPlace, "value_mismatch", "the record has another height, time or position");
     Hash hash = Ids.record(record);
     check(receipt.receipt().transaction().equals(hash), "receipt_mismatch", "the receipt is of another record");
