@@ -31,11 +31,12 @@ fn new_id(fixture: &Fixture, old: &str) -> String {
     line.unwrap_or_else(|| panic!("{old} is not listed")).rsplit(',').next().unwrap().to_owned()
 }
 
-/// Returns the kinds and amounts of all that an order number finds.
+/// Returns the kinds and amounts of the money that an order number has moved.
 fn movements(fixture: &Fixture, order: &str) -> Vec<String> {
     let found = fixture.json(&format!("payment movements --external-id {order}"));
     let text = |it: &Value| format!("{} {}", id(it, "kind"), id(it, "amount_minor"));
-    found["movements"].as_array().unwrap().iter().map(text).collect()
+    let all = found["movements"].as_array().unwrap().iter();
+    all.filter(|it| it["status"] != "failed").map(text).collect()
 }
 
 #[test]
@@ -44,10 +45,10 @@ fn an_order_number_finds_the_same_money_and_nothing_goes_back_twice() {
     fixture.run_ok("token create USD --name Dollar --decimals 0 --issuer operator --charter regulated --fee-flat 1 --fee-to operator");
     fixture.run_ok("token issue USD alice 1000");
     let paid = fixture.json("pay alice shop 100 --token USD --external-id paid");
-    fixture.run_ok(&format!("refund {} 30", id(&paid, "payment_id")));
+    fixture.run_ok(&format!("refund {} 30", id(&paid["sent"], "id")));
     let hold = fixture.json("hold create alice shop 200 --token USD --external-id held");
     for options in ["--amount 50 --keep-rest", "--amount 70"] {
-        fixture.run_ok(&format!("hold capture {} {options}", id(&hold, "hold")));
+        fixture.run_ok(&format!("hold capture {} {options}", id(&hold, "pending")));
     }
     fixture.run_ok("hold create alice shop 40 --token USD --external-id open");
     fixture.run_ok("freeze shop --token USD --incoming --reason COURT_ORDER");
@@ -70,7 +71,7 @@ fn an_order_number_finds_the_same_money_and_nothing_goes_back_twice() {
     let payment = format!("{}-0", new_id(&fixture, id(&paid["sent"], "id")));
     fixture.refused(&format!("refund {payment} 71"), "refund_exceeds_payment");
     fixture.run_ok(&format!("refund {payment} 70"));
-    assert_eq!(movements(&fixture, "paid").len(), 3);
+    assert_eq!(movements(&fixture, "paid"), ["payment 100", "refund 30", "refund 70"]);
     fixture.refused("pay alice operator 1 --token USD --external-id paid", "external_id_taken");
     assert!(fixture.run_ok("wallet show shop").contains("frozen"));
     fixture.run_ok("unfreeze shop --token USD --reason CLEARED");

@@ -175,6 +175,13 @@ fn carried_payments(
             kind => lists_all || kind.is_payment(),
         })
     });
+    // As on the old ledger, only the payments of a schedule are newest first.
+    let is_scheduled = |MovementDraft { view, transaction: found, .. }: &MovementDraft| {
+        found.movement(view.id.posting).is_some_and(|it| it.posting.kind == PostingKind::Schedule)
+    };
+    if cursor.or(next).is_none() && !drafts.iter().any(is_scheduled) {
+        drafts.reverse();
+    }
     Ok((drafts, next))
 }
 

@@ -264,7 +264,8 @@ fn a_financial_zone_of_genesis_version_1_moves() {
     let reversed = moved.get("/v1/payments?status=reversed&token=EUR")["payments"].clone();
     let amounts = each_picked(&normalised(&reversed), &["amount", "reversed"]);
     assert!(amounts.contains(&json!({ "amount": "2000", "reversed": "2000" })), "{amounts:?}");
-    assert_eq!(moved.get("/v1/tokens/USD")["frozen"], "both", "its bridge has stayed behind");
+    let frozen = moved.get("/v1/tokens/USD")["frozen"].clone();
+    assert_eq!(frozen["direction"], "both", "its bridge has stayed behind");
     assert_eq!(moved.get("/v1/tokens/YEN")["policy"]["amendments"], "nothing");
     moved.assert_verifies(&fixture);
 }
