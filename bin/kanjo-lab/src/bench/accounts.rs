@@ -8,7 +8,7 @@ use kanjo_cli_devnet::load::PreparedRequest;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_operate::init::{GenesisPlan, vsm_and_jpy};
-use kanjo_client::TransactionBuilder;
+use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 use kanjo_types::signature::{KeyKind, SecretKey};
@@ -121,6 +121,21 @@ fn key(kind: u8, number: u64) -> CliResult<SecretKey> {
 /// Returns the operator's key.
 pub fn operator() -> CliResult<SecretKey> {
     key(SEED_OPERATOR, 0)
+}
+
+/// Returns the key of an account that has one of its own.
+pub fn account_key(number: u64) -> CliResult<SecretKey> {
+    key(SEED_ACCOUNT, number)
+}
+
+/// Checks the only balance of a wallet.
+pub fn check(client: &Client, wallet: WalletId, expected: u128) -> CliResult {
+    let held = client.wallet(wallet)?.balances.first().map(|held| held.balance.gain());
+    if held != Some(expected) {
+        let message = format!("wallet {wallet} holds {held:?} instead of {expected}");
+        return Err(CliError::new("wrong_balance", message));
+    }
+    Ok(())
 }
 
 /// Returns the seed of the operator's key, for a SQL server that holds it as a custodial key.
@@ -312,7 +327,7 @@ impl Workload {
 
     /// Returns the key, user and wallet of account `number`, counted from 1.
     pub fn payer(&self, number: u64) -> CliResult<(SecretKey, UserId, WalletId)> {
-        let key = key(SEED_ACCOUNT, number)?;
+        let key = account_key(number)?;
         let user = UserId::derive(self.chain, &Access::Single(key.public()), 0);
         Ok((key, user, WalletId::derive(self.chain, user, 0)))
     }

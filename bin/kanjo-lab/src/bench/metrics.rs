@@ -1,11 +1,17 @@
 //! Resource usage scraped from a node's metrics: CPU time per stage, log bytes and memory.
 
+use super::apps::usage::wait_until_idle;
+use super::node;
+use kanjo_cli_devnet::load::Outcome;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format;
+use kanjo_cli_kit::output::text::grouped;
 use kanjo_cli_kit::process::Process;
 use kanjo_client::Client;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::time::Instant;
 
 /// A node's metrics at one point in time.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -53,6 +59,19 @@ impl MetricsSample {
         Ok(measure)
     }
 
+    /// Waits until a child node has finished the work that follows its responses, and samples it.
+    pub fn fetch_when_idle(client: &Client, node: &Process) -> CliResult<Self> {
+        let from = Instant::now();
+        while from.elapsed() < node::TIMEOUT {
+            wait_until_idle(&[node.id()]);
+            let sample = Self::fetch_from_child(client, node)?;
+            if sample.index_lag == 0 {
+                return Ok(sample);
+            }
+        }
+        Err(CliError::new("bench", "the node's index does not catch up"))
+    }
+
     /// Returns the CPU seconds each stage used since `before`, in pipeline order.
     pub fn stages_since(&self, before: &Self) -> Vec<(String, f64)> {
         const ORDER: [&str; 6] = ["network", "signature", "execution", "tree", "log", "background"];
@@ -68,6 +87,55 @@ impl MetricsSample {
             .collect();
         used.sort_by_key(|(name, _)| rank(name));
         used
+    }
+}
+
+/// The results of one load. CPU time, reads and bytes are the node's, per payment.
+#[derive(Serialize)]
+pub struct LoadResult {
+    pub payments: u64,
+    pub per_second: u64,
+    pub p99_us: u64,
+    pub cpu_us: f64,
+    pub stages_us: BTreeMap<String, f64>,
+    pub store_reads: Option<f64>,
+    pub log_bytes: u64,
+}
+
+/// Returns `total` divided by `count`, with two decimals.
+#[allow(clippy::float_arithmetic, reason = "a statistic, not money")]
+fn average(total: u64, count: u64) -> f64 {
+    format::ratio_of(100 * total, count) as f64 / 100.0
+}
+
+impl LoadResult {
+    /// Returns the results of a load that the node took between two samples.
+    pub fn new(outcome: &Outcome, before: &MetricsSample, after: &MetricsSample) -> Self {
+        let paid = outcome.payments;
+        let cpu_us = |seconds| format::us_per_item(seconds, paid);
+        let reads = after.state_reads.zip(before.state_reads);
+        let stages = after.stages_since(before).into_iter();
+        Self {
+            payments: paid,
+            per_second: format::per_second(paid, outcome.elapsed),
+            p99_us: outcome.latency_at(0.99),
+            cpu_us: cpu_us(format::increase(before.cpu, after.cpu)),
+            stages_us: stages.map(|(name, seconds)| (name, cpu_us(seconds))).collect(),
+            store_reads: reads.map(|(to, from)| average(to.saturating_sub(from), paid)),
+            log_bytes: format::ratio(format::increase(before.log_bytes, after.log_bytes), paid),
+        }
+    }
+
+    pub fn text(&self) -> String {
+        let reads = self.store_reads.map(|reads| format!(", {reads} store reads"));
+        format!(
+            "{}/s, p99 {} ms; each {} µs of CPU{}, {} bytes of log",
+            grouped(self.per_second),
+            grouped(self.p99_us / 1_000),
+            self.cpu_us,
+            reads.unwrap_or_default(),
+            grouped(self.log_bytes)
+        )
     }
 }
 

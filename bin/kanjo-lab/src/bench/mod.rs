@@ -26,6 +26,7 @@ mod report;
 mod rotation;
 mod routes;
 pub mod sql;
+mod steady;
 mod zones;
 
 use crate::report::{Section, conclude};
@@ -102,6 +103,13 @@ pub enum BenchCommand {
         settings, and runs the same statements on both through the same client, in interleaved\n\
         rounds. Both are removed afterwards. Takes about three minutes.")]
     Sql(sql::SqlArgs),
+    /// Measure orders on a ledger with a long history, beside PostgreSQL and TigerBeetle.
+    #[command(after_help = "Example:\n  kanjo bench steady\n  \
+        kanjo bench steady --accounts 10000 --tigerbeetle ./tigerbeetle --json\n\n\
+        Random accounts pay each other in dollars with a fee, about 1,000 orders per request. Each\n\
+        order has an external id and an idempotency key. PostgreSQL gets the same history if it is\n\
+        installed. Afterwards the balances are checked.")]
+    Steady(steady::SteadyArgs),
     /// Measure payments in a business zone until they are delivered, against plain payments.
     #[command(
         after_help = "Example:\n  kanjo bench zones\n  kanjo bench zones --nodes 3 --json\n\n\
@@ -181,6 +189,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Rotation(args) => rotation::run(ctx, args),
         BenchCommand::Routes(args) => routes::run(ctx, args),
         BenchCommand::Sql(args) => sql::run(ctx, args),
+        BenchCommand::Steady(args) => steady::run(ctx, args),
         BenchCommand::Zones(args) => zones::run(ctx, args),
     }
 }

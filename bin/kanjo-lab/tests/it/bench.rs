@@ -87,6 +87,17 @@ fn the_growth_benchmark_grows_one_ledger_and_plots_it() {
     assert_eq!(column(&json["sizes"], "payments_total"), json!([53]), "{json:#}");
 }
 
+/// The benchmark fails unless every order succeeds, and the balances and the fees are right.
+#[test]
+fn the_steady_benchmark_alternates_who_signs() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let json = bench(dir.path(), &["steady", "--accounts", "7", "--orders", "650"]);
+    let rounds = &json[0]["rounds"];
+    assert_eq!(column(rounds, "payments"), json!(vec![65; 12]), "{json:#}");
+    assert_eq!(column(rounds, "signing"), json!(["payer", "custodian"].repeat(6)));
+    assert_eq!(json[0]["postgresql"][1].is_u64(), kanjo_testing::postgres::find().is_some());
+}
+
 /// The benchmark fails unless the rotation finishes and every payment succeeds.
 #[test]
 fn the_rotation_benchmark_rotates_every_customer() {

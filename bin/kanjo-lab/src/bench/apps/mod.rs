@@ -6,7 +6,7 @@ pub mod http;
 mod loads;
 pub mod manager;
 pub mod payments;
-mod postgresql;
+pub mod postgresql;
 mod receiver;
 mod report;
 pub mod usage;

@@ -4,7 +4,7 @@ use crate::bench::accounts::{self, Workload, WorkloadConfig};
 use crate::bench::prepare;
 use indicatif::ProgressBar;
 use kanjo_cli_devnet::load::on_all_cores;
-use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::label::LabelTarget;
 use kanjo_types::signature::SecretKey;
@@ -53,8 +53,13 @@ impl Order {
 
     /// Adds the ids to a transaction whose first operation is the payment.
     pub fn identify(&self, builder: TransactionBuilder) -> TransactionBuilder {
+        self.identify_at(0, builder)
+    }
+
+    /// Adds the ids to a transaction whose operation with this index is the payment.
+    pub fn identify_at(&self, payment: u32, builder: TransactionBuilder) -> TransactionBuilder {
         builder.idempotency_key(&self.idempotency_key).operation(Operation::Label {
-            target: LabelTarget::Operation(0),
+            target: LabelTarget::Operation(payment),
             external_id: Some(self.external_id.clone()),
             category: None,
             metadata: BTreeMap::new(),
@@ -131,13 +136,7 @@ impl RandomPayments {
 
     /// Checks that the first accounts hold what the payments signed so far must leave them.
     pub fn check(&self, client: &Client) -> CliResult {
-        for Account { wallet, balance, .. } in self.accounts.iter().take(CHECKED_MAX) {
-            let held = client.wallet(*wallet)?.balances.first().map(|held| held.balance.gain());
-            if held != Some(*balance) {
-                let message = format!("wallet {wallet} holds {held:?} instead of {balance}");
-                return Err(CliError::new("wrong_balance", message));
-            }
-        }
-        Ok(())
+        let mut checked = self.accounts.iter().take(CHECKED_MAX);
+        checked.try_for_each(|it| accounts::check(client, it.wallet, it.balance))
     }
 }

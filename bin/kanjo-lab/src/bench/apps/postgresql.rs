@@ -12,6 +12,7 @@ use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_testing::postgres::{self, Postgres};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng as _;
+use tokio_postgres::Statement;
 
 /// The size of the connection pool. On two cores, PostgreSQL was slower with 8 and with 32.
 pub const CONNECTIONS_MAX: usize = 16;
@@ -95,21 +96,37 @@ impl Baseline {
                 return Ok(None);
             }
         };
+        let pool = self.pool(connections)?;
+        self.pay(&pool, each, count / WARM_UP_DIVISOR)?;
+        Ok(Some(Rate::of(&self.pay(&pool, each, count)?)))
+    }
+
+    /// Makes `count` payments as in [`Load::Batch`].
+    pub fn pay_in_batches(&mut self, count: usize) -> CliResult<Outcome> {
+        self.pay(&self.pool(BATCH_CONNECTIONS)?, BATCH_SIZE, count)
+    }
+
+    fn pool(&self, connections: usize) -> CliResult<Vec<(Statement, Session)>> {
         let open = |_| {
             let session = self.connect()?;
             let statement = session.wait(session.client.prepare("SELECT pay($1, $2, $3, $4)"));
             Ok((statement.map_err(|error| to_cli_error(&error))?, session))
         };
-        let pool = (0..connections).map(open).collect::<CliResult<Vec<_>>>()?;
-        let mut send = |count| -> CliResult<Outcome> {
-            let calls = self.calls(count, each);
-            on_connections(&pool, &calls, |(statement, session), ((keys, ids), (from, to))| {
-                let paid = session.wait(session.client.execute(statement, &[keys, ids, from, to]));
-                paid.map(|_| keys.len() as u64).map_err(|error| to_cli_error(&error))
-            })
-        };
-        send(count / WARM_UP_DIVISOR)?;
-        Ok(Some(Rate::of(&send(count)?)))
+        (0..connections).map(open).collect()
+    }
+
+    /// Makes `count` payments in calls of `each`.
+    fn pay(
+        &mut self,
+        pool: &[(Statement, Session)],
+        each: usize,
+        count: usize,
+    ) -> CliResult<Outcome> {
+        let calls = self.calls(count, each);
+        on_connections(pool, &calls, |(statement, session), ((keys, ids), (from, to))| {
+            let paid = session.wait(session.client.execute(statement, &[keys, ids, from, to]));
+            paid.map(|_| keys.len() as u64).map_err(|error| to_cli_error(&error))
+        })
     }
 
     /// Returns the next `count` payments, in calls of `each`.

@@ -11,20 +11,18 @@ mod report;
 
 use super::accounts::{self, Workload, WorkloadConfig};
 use super::apps::payments::BALANCE_UNIT;
-use super::apps::usage::wait_until_idle;
-use super::metrics::{MetricsSample, anonymous_memory};
+use super::metrics::{LoadResult, MetricsSample, anonymous_memory};
 use super::{bar, count, node, prepare, scratch_dir};
 use clap::{Args, value_parser};
-use kanjo_cli_devnet::load::{self, LoadOptions};
+use kanjo_cli_devnet::load::{self, LoadOptions, Outcome};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
-use kanjo_cli_kit::output::{format, print_json};
+use kanjo_cli_kit::output::print_json;
 use kanjo_cli_kit::process::Process;
 use kanjo_cli_operate::init::GenesisPlan;
-use kanjo_client::Client;
 use payments::{Generator, Kind};
-use report::{LoadResult, Step};
+use report::Step;
 use serde_json::json;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -186,24 +184,11 @@ impl<'a> Ledger<'a> {
         created
     }
 
-    /// Waits until the node has finished the work that follows its responses, and samples it.
-    fn idle_sample(&self, client: &Client) -> CliResult<MetricsSample> {
-        let from = Instant::now();
-        while from.elapsed() < node::TIMEOUT {
-            wait_until_idle(&[self.node.id()]);
-            let sample = MetricsSample::fetch_from_child(client, &self.node)?;
-            if sample.index_lag == 0 {
-                return Ok(sample);
-            }
-        }
-        Err(CliError::new("bench", "the node's index does not catch up"))
-    }
-
     fn measure(&mut self, title: &'static str, kind: Kind, count: u64) -> CliResult<LoadResult> {
         let client = node::client(&self.node)?;
         let clients = std::slice::from_ref(&client);
         let connections = self.args.connections;
-        let before = self.idle_sample(&client)?;
+        let before = MetricsSample::fetch_when_idle(&client, &self.node)?;
         let bar = bar(self.ctx, title, count);
         let mut paid = 0;
         let mut elapsed = Duration::ZERO;
@@ -221,21 +206,12 @@ impl<'a> Ledger<'a> {
             elapsed += outcome.elapsed;
             latency_us += outcome.latency_us;
         }
-        let after = self.idle_sample(&client)?;
+        let after = MetricsSample::fetch_when_idle(&client, &self.node)?;
         bar.finish_and_clear();
         self.history += paid;
-        let cpu_us = |seconds| format::us_per_item(seconds, paid);
-        let reads = after.state_reads.zip(before.state_reads);
-        let stages = after.stages_since(&before).into_iter();
-        Ok(LoadResult {
-            payments: paid,
-            per_second: format::per_second(paid, elapsed),
-            p99_us: latency_us.value_at_quantile(0.99),
-            cpu_us: cpu_us(format::increase(before.cpu, after.cpu)),
-            stages_us: stages.map(|(name, seconds)| (name, cpu_us(seconds))).collect(),
-            store_reads: reads.map(|(to, from)| report::average(to.saturating_sub(from), paid)),
-            log_bytes: format::ratio(format::increase(before.log_bytes, after.log_bytes), paid),
-        })
+        let outcome =
+            Outcome { elapsed, payments: paid, failed: 0, first_failure: None, latency_us };
+        Ok(LoadResult::new(&outcome, &before, &after))
     }
 }
 

@@ -4,7 +4,7 @@
 use crate::bench::accounts::{self, Workload};
 use crate::bench::apps::payments::{Order, pairs};
 use kanjo_cli_devnet::load::{PreparedRequest, on_all_cores};
-use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::Amount;
 use rand_chacha::ChaCha8Rng;
@@ -94,11 +94,7 @@ impl Generator {
         for (number, change) in (1..=self.workload.config.accounts).zip(self.changes) {
             let wallet = self.workload.wallet(number)?;
             let expected = self.workload.balance(number).0.saturating_add_signed(change);
-            let held = client.wallet(wallet)?.balances.first().map(|held| held.balance.gain());
-            if held != Some(expected) {
-                let message = format!("wallet {wallet} holds {held:?} instead of {expected}");
-                return Err(CliError::new("wrong_balance", message));
-            }
+            accounts::check(client, wallet, expected)?;
         }
         Ok(())
     }

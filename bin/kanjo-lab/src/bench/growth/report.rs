@@ -1,23 +1,11 @@
 //! The report of `kanjo bench growth`, as text, JSON and a chart.
 
+use crate::bench::metrics::LoadResult;
 use crate::report::chart::{self, Panel};
 use crate::report::{Section, optional};
-use kanjo_cli_kit::output::format::{self, bytes};
+use kanjo_cli_kit::output::format::bytes;
 use kanjo_cli_kit::output::text::grouped;
 use serde::Serialize;
-use std::collections::BTreeMap;
-
-/// The results of one load. CPU time, reads and bytes are the node's, per payment.
-#[derive(Serialize)]
-pub struct LoadResult {
-    pub payments: u64,
-    pub per_second: u64,
-    pub p99_us: u64,
-    pub cpu_us: f64,
-    pub stages_us: BTreeMap<String, f64>,
-    pub store_reads: Option<f64>,
-    pub log_bytes: u64,
-}
 
 /// The results at one size. Memory is resident and anonymous.
 #[derive(Serialize)]
@@ -38,26 +26,6 @@ pub struct Step {
     pub disk_bytes: u64,
     pub stop_ms: u64,
     pub start_ms: u64,
-}
-
-/// Returns `total` divided by `count`, with two decimals.
-#[allow(clippy::float_arithmetic, reason = "a statistic, not money")]
-pub fn average(total: u64, count: u64) -> f64 {
-    format::ratio_of(100 * total, count) as f64 / 100.0
-}
-
-impl LoadResult {
-    fn text(&self) -> String {
-        let reads = self.store_reads.map(|reads| format!(", {reads} store reads"));
-        format!(
-            "{}/s, p99 {} ms; each {} µs of CPU{}, {} bytes of log",
-            grouped(self.per_second),
-            grouped(self.p99_us / 1_000),
-            self.cpu_us,
-            reads.unwrap_or_default(),
-            grouped(self.log_bytes)
-        )
-    }
 }
 
 impl Step {
