@@ -161,7 +161,9 @@ pub(super) fn init(ctx: &Context, args: &InitArgs) -> CliResult {
         say!("  API key   {}, with all scopes", key_file.display());
         secret_file.iter().for_each(|file| say!("  webhook   signed with {}", file.display()));
         sent.iter().for_each(|sent| say!("  {}", dim(&sent.summary())));
-        ctx.suggest(&format!("token issue TOKEN {} AMOUNT", args.name));
+        if !is_found {
+            ctx.suggest(&format!("token issue TOKEN {} AMOUNT", args.name));
+        }
         ctx.suggest(&format!("wallets-manager serve --data {data}"));
     })
 }
@@ -266,6 +268,10 @@ fn check_is_present(session: &Session, settings: &Settings) -> CliResult {
                 .hint("pass its present key, which its directory had as signing-key-….json"))
         }
         Some(_) => Ok(()),
+        None if session.client.origin().ok().flatten().is_some_and(|it| !it.is_finished) => {
+            let error = CliError::new("ledger_loading", "the ledger's import has not finished");
+            Err(error.hint("repeat 'kanjo import DIR' first"))
+        }
         None => {
             note("note: no manager on this ledger has this key, so this is for a new one");
             Ok(())

@@ -51,6 +51,9 @@ fn an_order_number_finds_the_same_money_and_nothing_goes_back_twice() {
         fixture.run_ok(&format!("hold capture {} {options}", id(&hold, "pending")));
     }
     fixture.run_ok("hold create alice shop 40 --token USD --external-id open");
+    let disputed = fixture.json("pay alice shop 9 --token USD");
+    let disputed = id(&disputed["sent"], "id");
+    fixture.run_ok(&format!("reverse {disputed}-0 --token USD --reason FRAUD"));
     fixture.run_ok("freeze shop --token USD --incoming --reason COURT_ORDER");
     let orders = ["paid", "held"];
     let before = orders.map(|it| movements(&fixture, it));
@@ -67,7 +70,7 @@ fn an_order_number_finds_the_same_money_and_nothing_goes_back_twice() {
     let _node = start_new(&mut fixture, "new", "--empty");
     fixture.run_ok("import moved");
     assert_eq!(orders.map(|it| movements(&fixture, it)), before);
-    assert_eq!(fixture.balance("alice", "USD"), "808", "the open hold is released");
+    assert_eq!(fixture.balance("alice", "USD"), "807", "the open hold is released");
     let payment = format!("{}-0", new_id(&fixture, id(&paid["sent"], "id")));
     fixture.refused(&format!("refund {payment} 71"), "refund_exceeds_payment");
     fixture.run_ok(&format!("refund {payment} 70"));
@@ -76,6 +79,23 @@ fn an_order_number_finds_the_same_money_and_nothing_goes_back_twice() {
     assert!(fixture.run_ok("wallet show shop").contains("frozen"));
     fixture.run_ok("unfreeze shop --token USD --reason CLEARED");
     fixture.run_ok("pay alice shop 1 --token USD");
+
+    let disputed = new_id(&fixture, disputed);
+    let proven = |command: &str| {
+        fixture.run_ok(&format!("proof {command} --out proof.json"));
+        let text = fixture.run_ok("proof check proof.json --genesis new/genesis.json");
+        fs::remove_file(fixture.dir().join("proof.json")).unwrap();
+        text
+    };
+    let reversal = proven(&format!("reversal {disputed} --token USD"));
+    assert!(!reversal.contains("no row"), "{reversal}");
+    let payment = proven(&format!("tx {disputed}"));
+    assert!(payment.contains("; payment of 9 "), "{payment}");
+    let before: u32 = fixture.balance("shop", "USD").parse().unwrap();
+    fixture.run_ok(&format!("reverse {disputed}-0 --token USD --reason WON --reinstate"));
+    assert_eq!(fixture.balance("shop", "USD"), (before + 9).to_string());
+    proven(&format!("reversal {disputed} --token USD"));
+
     let api_key = Some(ApiKey::read(&fixture.dir().join("new/auth/operator.key")).unwrap());
     let auth = ClientAuth { api_key, ..ClientAuth::default() };
     let client = ServiceClient::new(&fixture.api, Limits::default(), &auth).unwrap();
@@ -127,6 +147,8 @@ fn a_killed_import_resumes_and_a_large_batch_is_carried_in_parts() {
     killed.kill().unwrap();
     killed.wait().unwrap();
     fixture.refused("wallet create spare --user operator", "ledger_loading");
+
+    assert!(fixture.run_ok("status").contains("An import has not finished"));
 
     let report = fixture.json("import moved");
     let [earlier, steps] = ["written_earlier", "steps"].map(|it| report[it].as_u64().unwrap());

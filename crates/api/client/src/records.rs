@@ -5,9 +5,10 @@ use crate::client::{Client, Page, page_query};
 use crate::error::{ClientError, Optional as _};
 use kanjo_api::payments::is_duplicate;
 use kanjo_api::{HistoryPage, RecordPage, RecordView, SubmitOutcome};
+use kanjo_types::carry::OriginRecord;
 use kanjo_types::label::ExternalIdRecord;
 use kanjo_types::money::{AdminAction, ReversalEvidence};
-use kanjo_types::record::{Record, RowKey, Table};
+use kanjo_types::record::{AuxiliaryRecord as _, Record, RowKey, Table};
 use kanjo_types::{Address, BridgeId, TokenId, TransactionId, UserId, WalletId};
 
 /// That whose rows are listed.
@@ -47,6 +48,15 @@ impl Client {
     /// Any [`ClientError`]; [`ClientError::is_not_found`] if there is no such row.
     pub fn record(&self, table: Table, key: RowKey) -> Result<RecordView, ClientError> {
         self.transport.get_json(&row_path(table, key))
+    }
+
+    /// Fetches what this ledger has carried from another, or `None` if it began on its own.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub fn origin(&self) -> Result<Option<OriginRecord>, ClientError> {
+        let found = self.record(Table::Origins, RowKey::origin()).optional()?;
+        Ok(found.and_then(|it| OriginRecord::from_record(&it.record).cloned()))
     }
 
     /// Fetches the row of `external_ids` with this key, or `None` if there is none.

@@ -13,7 +13,8 @@ use crate::output::text::say;
 use crate::output::text::{duration, group_digits, label_text, note, short, utc};
 use crate::proven::ProvenRecords;
 use kanjo_proof::evidence::{Misbehaviour, PacketEvidence};
-use kanjo_types::carry::CarryStep;
+use kanjo_types::carry::{CarriedTransaction, CarryStep};
+use kanjo_types::journal::Account;
 use kanjo_types::label::LabelTarget;
 use kanjo_types::membership::{
     Attestor, MemberKind, MembershipChange, NodeCertificate, Notice, Register,
@@ -484,10 +485,7 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
         ),
         Operation::Carry { step, .. } => match &**step {
             CarryStep::Begin(origin) => format!("begin to carry the ledger {}", origin.chain),
-            CarryStep::Transaction(it) => match it.original {
-                Some(id) => format!("carry the transaction {id} of the earlier ledger"),
-                None => "complete what was carried from the earlier ledger".to_owned(),
-            },
+            CarryStep::Transaction(it) => carried_text(it, labels),
             CarryStep::Rows { relation, rows } => {
                 format!("carry {} rows of table {} from the earlier ledger", rows.len(), relation.0)
             }
@@ -629,6 +627,22 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
 }
 
 /// Describes a schema change to a user-defined table or view.
+fn carried_text(carried: &CarriedTransaction, labels: &Labels<'_>) -> String {
+    const SHOWN_MAX: usize = 8;
+    let what = carried.original.map_or("its end".to_owned(), |id| format!("the transaction {id}"));
+    let mut text = format!("carry {what} of {} from the earlier ledger", utc(carried.time_ms));
+    let account = |it: Account| it.wallet().map_or(it.name().to_owned(), |id| labels.wallet(id));
+    for it in carried.postings.iter().take(SHOWN_MAX) {
+        let (money, from, to) =
+            (labels.money(it.token, it.amount), account(it.from), account(it.to));
+        text += &format!("; {} of {money} from {from} to {to}", it.kind.name());
+    }
+    if let more @ 1.. = carried.postings.len().saturating_sub(SHOWN_MAX) {
+        text += &format!("; and {more} more");
+    }
+    text
+}
+
 fn define_text(relation: Option<RelationId>, change: &RelationChange) -> String {
     let relation = relation.map_or(String::new(), |number| format!(" {number}"));
     let what = match change {

@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 
 /// The tables whose rows a [`CarriedTransaction`] can have. The others hold what is open, or is
 /// bound to the chain id or the members of one ledger.
-pub const CARRIED_TABLES: [Table; 21] = [
+pub const CARRIED_TABLES: [Table; 22] = [
     Table::Users,
     Table::Wallets,
     Table::Tokens,
@@ -43,6 +43,7 @@ pub const CARRIED_TABLES: [Table; 21] = [
     Table::Actions,
     Table::Terms,
     Table::Freezes,
+    Table::Reversals,
     Table::Attributes,
     Table::Relations,
     Table::Quotas,

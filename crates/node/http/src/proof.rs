@@ -473,7 +473,8 @@ async fn find_reversal(
     token: TokenId,
 ) -> Result<(ProofAnswer, TokenId), ApiError> {
     let own = query_state(api, ProofTarget::Reversal(id, token)).await?;
-    if own.action.is_some() {
+    let is_found = |it: &ProofAnswer, token| it.floor.leaf.key == RowKey::reversal(id, token);
+    if is_found(&own, token) {
         return Ok((own, token));
     }
     let reader = api.reader.clone();
@@ -486,7 +487,7 @@ async fn find_reversal(
     });
     for other in payee_tokens.await? {
         let answer = query_state(api, ProofTarget::Reversal(id, other)).await?;
-        if answer.action.is_some() {
+        if is_found(&answer, other) {
             return Ok((answer, other));
         }
     }

@@ -1796,7 +1796,7 @@ class ReversalRecord:
     original: TransactionId  # The original transaction.
     token: TokenId  # The token.
     links: Links  # Version and hash links.
-    original_record: Hash  # Hash of the original transaction's record.
+    original_record: Hash  # Hash of the original transaction's record; zero in a version carried from another ledger.
     token_record: Hash  # Hash of the token record, with its policy, before the reversal.
     action: ActionId  # The action that ordered the latest reversal, which records the authority and the reason.
     moves: List[ReversalMove]  # The effect of all reversals on each wallet, less what was reinstated.

@@ -94,9 +94,15 @@ pub struct Moved {
 
 impl Moved {
     pub fn new(fixture: &Fixture) -> Self {
+        Self::with(fixture, &[], "")
+    }
+
+    /// Runs `commands` before it starts the node, with further `options`.
+    pub fn with(fixture: &Fixture, commands: &[&str], options: &str) -> Self {
         fixture.cli("key new mover --no-passphrase");
         fixture.cli("init new --empty --operator mover --contracts operators");
-        let node = fixture.serve("node --data new --listen 127.0.0.1:0");
+        commands.iter().for_each(|it| _ = fixture.cli(it));
+        let node = fixture.serve(&format!("node --data new --listen 127.0.0.1:0 {options}"));
         let url = connection(&fixture.path("new")).0;
         fixture.cli(&format!("import export --node {url}"));
         let list = fs::read_to_string(fixture.path("export/new-ids.csv")).unwrap();

@@ -86,7 +86,8 @@ impl Source {
             ),
             "forbidden" => error.hint(
                 "an export reads everything, also private tables. Create a key with 'kanjo api-key \
-                 create export --scope replicate --out FILE', and name it with --api-key-file",
+                 create export --data DIR --scope replicate --out FILE', and name it with \
+                 --api-key-file",
             ),
             _ => error,
         })

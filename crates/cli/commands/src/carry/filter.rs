@@ -204,7 +204,9 @@ fn operation_of(row: &Record) -> Option<u32> {
             LabelSubject::Payment { operation, .. } => Some(operation),
             LabelSubject::User(_) | LabelSubject::Wallet(_) => None,
         },
-        Record::Refund(_) | Record::Accrual(_) | Record::Closure(_) => Some(u32::MAX),
+        Record::Refund(_) | Record::Reversal(_) | Record::Accrual(_) | Record::Closure(_) => {
+            Some(u32::MAX)
+        }
         _ => None,
     }
 }

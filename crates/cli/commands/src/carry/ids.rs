@@ -8,6 +8,7 @@
 //! the same address of the new ledger, and take its money.
 
 use kanjo_types::carry::CarryStep;
+use kanjo_types::record::auxiliary::ReversalRecord;
 use kanjo_types::record::{UserRecord, WalletRecord};
 use kanjo_types::{Address, ChainId, PaymentId, Record, TransactionId, UserId, WalletId};
 use serde::Deserialize as _;
@@ -115,6 +116,26 @@ impl Ids {
         }
     }
 
+    /// Makes each row of `reversals` name the carrying transaction. If there are several, it is
+    /// repeated for each from which the same rows record a return.
+    fn move_reversals(&mut self, rows: &mut Vec<Record>) {
+        let reversals = Vec::from_iter(rows.extract_if(.., |it| matches!(it, Record::Reversal(_))));
+        for row in reversals {
+            let Record::Reversal(reversal) = row else { continue };
+            let parts = self.named.entry(reversal.original).or_default();
+            let has_return = |id: &TransactionId| {
+                rows.iter()
+                    .any(|it| matches!(it, Record::Refund(it) if it.payment.transaction == *id))
+            };
+            let mut ids = Vec::from_iter(parts.iter().map(|(_, id)| *id).filter(has_return));
+            if ids.is_empty() {
+                ids.push(parts.first().map_or(reversal.original, |(_, id)| *id));
+            }
+            let moved = |original| ReversalRecord { original, ..(*reversal).clone() }.into();
+            rows.extend(ids.into_iter().map(moved));
+        }
+    }
+
     /// Returns the step in a line of an export with the new ids, and the ids that it introduces.
     pub(super) fn step(&mut self, mut line: Value) -> serde_json::Result<(CarryStep, Vec<Change>)> {
         let rows = line.pointer("/transaction/rows").and_then(Value::as_array);
@@ -122,6 +143,7 @@ impl Ids {
         self.replace("", &mut line);
         let mut step = serde_json::from_value(line)?;
         if let CarryStep::Transaction(it) = &mut step {
+            self.move_reversals(&mut it.rows);
             for row in &mut it.rows {
                 // These are in the order of the users' ids.
                 match row {

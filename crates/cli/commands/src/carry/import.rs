@@ -8,21 +8,19 @@ use super::files::{self, Manifest, check_digest, read_lines};
 use super::ids::{Change, Ids};
 use super::left_behind::{Kind, Thing};
 use super::steps::{MadeSteps, Request};
-use kanjo_api::RecordView;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::keyring::Keyring;
 use kanjo_cli_kit::output::text::{bold, green, grouped, note};
 use kanjo_cli_kit::say;
 use kanjo_cli_kit::submit::submit;
-use kanjo_client::{Client, Optional as _, TransactionBuilder};
+use kanjo_client::{Client, TransactionBuilder};
 use kanjo_types::carry::{CarriedBalance, CarryStep, OriginRecord};
 use kanjo_types::invariant::narrow;
 use kanjo_types::money::Scope;
-use kanjo_types::record::{AuxiliaryRecord as _, RowKey};
 use kanjo_types::transaction::TRANSACTION_BYTES_MAX;
 use kanjo_types::{
-    Access, Address, Amount, ChainId, Genesis, Operation, Record, Table, UserId, WalletId, codec,
+    Access, Address, Amount, ChainId, Genesis, Operation, Record, UserId, WalletId, codec,
 };
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};
@@ -80,11 +78,9 @@ fn operation(number: u64, step: CarryStep) -> Operation {
 
 /// Returns the ledger's origin, if it has one, and checks that it is this export.
 fn progress(session: &Session, manifest: &Manifest) -> CliResult<Option<OriginRecord>> {
-    let found = session.client.record(Table::Origins, RowKey::origin()).optional()?;
-    let origin = |it: RecordView| OriginRecord::from_record(&it.record).cloned();
     let new = "create a new ledger with 'kanjo init DIR --empty', and name its node with --node";
     let name = &session.status.ledger;
-    match found.and_then(origin) {
+    match session.client.origin()? {
         Some(it) if it.origin != manifest.origin => {
             let message = format!("the ledger {name} has taken another export, or a part of it");
             Err(CliError::new("import_changed", message).hint(new))
@@ -116,9 +112,11 @@ fn signing_operator(
             return Ok(user);
         }
     }
-    let error =
-        CliError::new("no_key", "an operator of the new ledger must sign, and none has a key here");
-    Err(error.hint("name the key with --key"))
+    let names = genesis.rules.operators.join(", ");
+    let message =
+        format!("an operator of the new ledger must sign ({names}), and no key here is one's");
+    Err(CliError::new("no_key", message)
+        .hint("name the key that 'kanjo init' was given with --key"))
 }
 
 impl Import<'_> {
@@ -234,7 +232,8 @@ impl Import<'_> {
     /// Makes the steps of the lines, and writes the list of changed ids to `path`.
     fn send_all(&self, ids: &mut Ids, count: u64, path: &Path) -> CliResult {
         let failed = |error| CliError::file(path, error);
-        let mut file = BufWriter::new(File::create(path).map_err(failed)?);
+        let elsewhere = |error| failed(error).hint("write the list of ids elsewhere: --ids FILE");
+        let mut file = BufWriter::new(File::create(path).map_err(elsewhere)?);
         let mut list = |line: String| writeln!(file, "{line}").map_err(failed);
         list("kind,old,new".to_owned())?;
         if self.made == 0 {

@@ -56,7 +56,9 @@ impl Kind {
             Self::Hold => ("open holds", "The money goes back to the payer."),
             Self::PaymentRequest => ("open payment requests", "They can no longer be paid."),
             Self::Bundle => ("open bundles", "Nothing of them is paid."),
-            Self::Schedule => ("scheduled payments", "They stop until you create them again."),
+            Self::Schedule => {
+                ("scheduled payments", "They stop. Create them again, with new external ids.")
+            }
             Self::Proposal => ("open proposals", "They must be proposed again."),
             Self::Claim => ("open claims", "The debtor no longer owes them."),
             Self::Netting => ("nettings", "Their funds stay in the books, but cannot be paid out."),

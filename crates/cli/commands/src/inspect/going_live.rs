@@ -38,6 +38,12 @@ pub(super) fn warnings(client: &Client, home: &Home, book: &AddressBook) -> Warn
     // The ledger's own token is not meant for customers' money.
     tokens.retain(|it| it.symbol != "VSM");
     tokens.truncate(CHECKED_MAX);
+    // A node of an earlier release does not know that table.
+    if client.origin().ok().flatten().is_some_and(|it| !it.is_finished) {
+        let message = "An import has not finished, so the ledger is incomplete and refuses \
+            transactions. Repeat 'kanjo import DIR'.";
+        return Ok(vec![Problem::new("ledger_loading", message)]);
+    }
     let mut found = Vec::from_iter(rules(&genesis));
     // This comes before the roles, while one officer can still do it.
     found.extend(tokens.iter().filter_map(|token| treasury_fee(token, book)));

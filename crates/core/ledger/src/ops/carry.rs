@@ -22,10 +22,10 @@ use kanjo_types::money::{FreezeTarget, Scope};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::quota::Resource;
-use kanjo_types::record::auxiliary::Links;
+use kanjo_types::record::auxiliary::{Links, ReversalRecord};
 use kanjo_types::record::{RowKey, TokenRecord, UserRecord, WalletRecord};
 use kanjo_types::zone::binding::is_zone_wallet_number;
-use kanjo_types::{Amount, Record, Table, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId};
 
 pub(crate) fn carry(tx: &mut Transaction<'_>, step: &CarryStep) -> OperationResult {
     tx.signing_operator().ok_or(ResultCode::NotPermitted)?;
@@ -180,6 +180,9 @@ fn check_subjects(tx: &Transaction<'_>, row: &Record) -> OperationResult {
         Record::Label(it) => user(it.namespace).and(labelled(it.subject)),
         Record::ExternalId(it) => user(it.namespace).and(labelled(it.subject)),
         Record::Refund(it) => wallet(it.payer).and(wallet(it.payee)).and(token(it.token)),
+        Record::Reversal(it) => {
+            it.moves.iter().try_for_each(|it| wallet(it.wallet)).and(token(it.token))
+        }
         Record::Closure(it) => wallet(it.wallet),
         Record::Books(it) => token(it.token),
         Record::Category(it) => books(it.token),
@@ -210,6 +213,10 @@ fn carry_row(tx: &mut Transaction<'_>, row: &Record) -> OperationResult {
             tx.put(row.clone());
         }
         Record::ExternalId(it) => carry_external_id(tx, it)?,
+        Record::Reversal(it) => {
+            let (original_record, token_record) = (Hash::ZERO, Hash::ZERO);
+            tx.put(ReversalRecord { original_record, token_record, ..(**it).clone() });
+        }
         Record::Books(it) => tx.put(BooksRecord { backdated_height: height, ..(**it).clone() }),
         Record::Classification(it) => {
             let before = tx

@@ -449,7 +449,7 @@ pub struct ReversalRecord {
     pub token: TokenId,
     /// Version and hash links.
     pub links: Links,
-    /// Hash of the original transaction's record.
+    /// Hash of the original transaction's record; zero in a version carried from another ledger.
     pub original_record: Hash,
     /// Hash of the token record, with its policy, before the reversal.
     pub token_record: Hash,

@@ -164,6 +164,8 @@ impl ProofQuery {
                 let key = RowKey::reversal(original, token);
                 if let Some(row) = ledger.auxiliary(T::Reversals).get(&key)
                     && let Record::Reversal(reversal) = &row.record
+                    // A carried row is not linked to its transaction, so it is proven alone.
+                    && reversal.original_record != kanjo_types::Hash::ZERO
                 {
                     action = Some(floor(T::Actions, RowKey::item(reversal.action.0)));
                 }

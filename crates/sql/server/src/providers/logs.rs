@@ -4,8 +4,9 @@ use super::scope::{Scope, SnapshotRows};
 use super::values::{Kind, Value};
 use crate::error::{SqlError, code};
 use kanjo_types::block::Vote;
+use kanjo_types::journal::{Posting, PostingKind};
 use kanjo_types::stored::{Block, Entry};
-use kanjo_types::transaction::{Operation, SignedTransaction};
+use kanjo_types::transaction::{LEDGER, Operation, SignedTransaction, TransactionBody, carried};
 use kanjo_types::{Amount, TokenId, WalletId};
 
 /// The data from which the columns of one row are computed.
@@ -93,13 +94,13 @@ impl LogCell<'_> {
     }
 
     fn movement(&self) -> Result<Movement<'_>, SqlError> {
-        let operation = self.signed()?.body.operations.get(self.part);
-        operation.and_then(movement).ok_or_else(malformed_block)
+        movement(&self.signed()?.body, self.part).ok_or_else(malformed_block)
     }
 }
 
 /// A movement of money by one operation.
 pub(crate) struct Movement<'a> {
+    operation: u64,
     kind: &'static str,
     token: TokenId,
     pub from: Option<WalletId>,
@@ -108,9 +109,35 @@ pub(crate) struct Movement<'a> {
     pub reference: &'a str,
 }
 
+/// Returns each movement of a transaction, with the `part` that [`LogCell`] needs for it.
+pub(crate) fn movements_of(body: &TransactionBody) -> impl Iterator<Item = (usize, Movement<'_>)> {
+    let parts = carried(&body.operations).map_or(body.operations.len(), |it| it.postings.len());
+    (0..parts).filter_map(|part| Some((part, movement(body, part)?)))
+}
+
+/// Returns the movement of a posting that such an operation has made on an earlier ledger.
+fn carried_movement(posting: &Posting) -> Option<Movement<'_>> {
+    let Posting { operation, token, from, to, amount, ref reference, item, .. } = *posting;
+    let kind = match posting.kind {
+        // An action, a payment request or a contract has made it.
+        _ if item.is_some() => return None,
+        PostingKind::Issue => "issue",
+        PostingKind::Redeem => "redeem",
+        // A payment between banks counts once, in the payer's token.
+        PostingKind::Payment if from.wallet().is_some() => "transfer",
+        _ => return None,
+    };
+    let (operation, from, to) = (operation.into(), from.wallet(), to.party());
+    Some(Movement { operation, kind, token, from, to, amount, reference })
+}
+
 /// Returns the movement of an issue, redeem or transfer operation.
-pub(crate) fn movement(operation: &Operation) -> Option<Movement<'_>> {
-    let (kind, token, from, to, amount, reference) = match operation {
+fn movement(body: &TransactionBody, part: usize) -> Option<Movement<'_>> {
+    if let Some(carried) = carried(&body.operations) {
+        // The balances of a genesis were no operations.
+        return carried_movement(carried.postings.get(part).filter(|_| carried.author != LEDGER)?);
+    }
+    let (kind, token, from, to, amount, reference) = match body.operations.get(part)? {
         Operation::Issue { token, to, amount } => ("issue", token, None, Some(*to), amount, ""),
         Operation::Redeem { token, from, amount } => {
             ("redeem", token, Some(*from), None, amount, "")
@@ -120,7 +147,15 @@ pub(crate) fn movement(operation: &Operation) -> Option<Movement<'_>> {
         }
         _ => return None,
     };
-    Some(Movement { kind, token: *token, from, to, amount: *amount, reference })
+    Some(Movement {
+        operation: part as u64,
+        kind,
+        token: *token,
+        from,
+        to,
+        amount: *amount,
+        reference,
+    })
 }
 
 pub(super) fn column(
@@ -256,8 +291,8 @@ fn transfers() -> LogTable {
         column("transaction_id", Kind::Text, |cell| Ok(Value::text(cell.entry()?.record.id))),
         height(),
         position(),
-        time(),
-        column("operation", Kind::Bigint, |cell| Ok(Value::Bigint(cell.part as u64))),
+        column("time", Kind::Time, |cell| Ok(Value::Time(cell.entry()?.record.time_ms))),
+        column("operation", Kind::Bigint, |cell| Ok(Value::Bigint(cell.movement()?.operation))),
         column("kind", Kind::Text, |cell| Ok(Value::text(cell.movement()?.kind))),
         column("token", Kind::Bigint, |cell| Ok(Value::Bigint(cell.movement()?.token.0.into()))),
         optional("from_wallet", Kind::Text, |cell| {

@@ -3,7 +3,7 @@
 use super::cursor::batched;
 use super::log_index::{PaymentFilter, as_log};
 use super::log_scan::{self, LogScan};
-use super::logs::{self, Granularity, LogCell, LogTable, movement};
+use super::logs::{self, Granularity, LogCell, LogTable, movements_of};
 use super::names::LEDGER_SCHEMA;
 use super::scope::{Scope, scope_of};
 use super::values::{check_read_only, read_columns, table_schema};
@@ -111,16 +111,7 @@ fn rows(table: &LogTable, is_read: &[bool], scope: &Scope, block: &Block) -> Res
             continue;
         }
         let signed = decode(entry)?;
-        let operations = signed.body.operations.iter().enumerate();
-        let parts: Vec<usize> = match table.granularity {
-            Granularity::Movement => {
-                operations.filter_map(|(at, operation)| movement(operation).map(|_| at)).collect()
-            }
-            _ => vec![0],
-        };
-        for part in parts {
-            rows.push(row(Some(entry), Some(&signed), part)?);
-        }
+        rows.push(row(Some(entry), Some(&signed), 0)?);
     }
     Ok(rows)
 }
@@ -140,9 +131,8 @@ fn movements(
         let mut needed = Vec::new();
         for (at, entry) in block.entries.iter().enumerate() {
             let signed = Arc::new(decode(entry)?);
-            for (part, operation) in signed.body.operations.iter().enumerate() {
-                if movement(operation).is_some_and(|it| filter.admits(it.from, it.to, it.reference))
-                {
+            for (part, it) in movements_of(&signed.body) {
+                if filter.admits(it.from, it.to, it.reference) {
                     needed.push((Arc::clone(&block), at, Arc::clone(&signed), part));
                 }
             }

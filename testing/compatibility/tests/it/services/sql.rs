@@ -1,6 +1,7 @@
 //! The SQL server's roles, with their passwords, rights and limits.
 
 use super::{assert_refused, cents, fixtures, start_ledger};
+use crate::moved::{Moved, export_from};
 use kanjo_compatibility::{Fixture, assert_contains};
 use kanjo_harness::{RunningProcess, wait};
 use serde_json::Value;
@@ -68,5 +69,34 @@ fn a_sql_role_keeps_its_daily_total_on_its_own_day() {
         let _node = start(&mut fixture);
         assert_refused(pay(&fixture, "300.01"), "at most 800 USD in one day");
         pay(&fixture, "300").unwrap();
+    }
+}
+
+#[test]
+fn reports_are_the_same_after_a_move() {
+    const COLUMNS: &str = "time, kind, token, amount_minor, from_wallet, to_wallet";
+    const PERIOD: &str = "time BETWEEN '2024-01-01Z' AND '2026-12-31Z'";
+    let reports = [
+        format!("SELECT {COLUMNS} FROM transfers WHERE {PERIOD} AND result = 'ok'"),
+        format!(
+            "SELECT count(*), max(time) FROM transfers WHERE {PERIOD} AND kind = 'transfer' AND result = 'ok'"
+        ),
+        "SELECT count(*) FROM reversals".to_owned(),
+    ];
+    for mut fixture in fixtures() {
+        let node = start(&mut fixture);
+        let before = reports.each_ref().map(|it| query(&fixture, "auditor", it).unwrap());
+        export_from(&fixture, &fixture.path("ledgers/dollars/node"));
+        node.stop();
+        fixture.set_env("KANJO_API_KEY_FILE", "new/auth/operator.key");
+        let role = "access add auditor --data new --password-file keys/auditor.password --read-all";
+        let moved = Moved::with(&fixture, &[role], "--sql 127.0.0.1:0");
+        fixture.set_env("KANJO_SQL", moved.node.process.sql().unwrap());
+        let finished = "SELECT 1 / count(*) FROM pg_class WHERE relname = 'invoices'";
+        wait("SQL has the import", || query(&fixture, "auditor", finished).is_ok());
+        for (sql, before) in reports.iter().zip(before) {
+            let expected = moved.with_new_ids(&format!("{before:#}"));
+            assert_eq!(format!("{:#}", query(&fixture, "auditor", sql).unwrap()), expected);
+        }
     }
 }

@@ -8,7 +8,7 @@ use kanjo_types::books::{ClosingBalances, ClosingLine};
 use kanjo_types::carry::CARRIED_TABLES;
 use kanjo_types::journal::Posting;
 use kanjo_types::policy::{Policy, TokenRules};
-use kanjo_types::record::auxiliary::{Links, RefundRecord};
+use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalMove};
 use kanjo_types::record::{TokenRecord, UserRecord, WalletRecord, WalletStateRecord};
 use kanjo_types::{
     Access, Amount, ChainId, Date, Hash, PaymentId, Record, Table, TokenId, TransactionId, UserId,
@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The members that were amounts if they held text or null, and whose names now end in `_minor`.
-const AMOUNTS: [&str; 23] = [
+const AMOUNTS: [&str; 25] = [
     "amount",
     "balance",
     "captured",
@@ -30,6 +30,7 @@ const AMOUNTS: [&str; 23] = [
     "fee_paid",
     "flat",
     "floor",
+    "given",
     "held",
     "issued",
     "max_amount",
@@ -43,6 +44,7 @@ const AMOUNTS: [&str; 23] = [
     "refunded",
     "reserved",
     "reversed",
+    "taken",
 ];
 
 /// The tables whose rows have text of users, and no amounts.
@@ -264,12 +266,6 @@ struct Reversal {
     token: TokenId,
     kind: String,
     moves: Vec<ReversalMove>,
-}
-
-#[derive(Deserialize)]
-struct ReversalMove {
-    wallet: WalletId,
-    taken: Amount,
 }
 
 /// What earlier rows have said that today's rows repeat.

@@ -219,7 +219,9 @@ fn link_to_action(
     is_reversal: bool,
 ) -> OperationResult {
     let Clawback { token, action, .. } = *clawback;
-    let change = if is_reversal { Amount::checked_add } else { Amount::checked_sub };
+    // The sums of a row that was carried from another ledger may be incomplete.
+    let subtract = |sum: Amount, part: Amount| Some(Amount(sum.0.saturating_sub(part.0)));
+    let change = if is_reversal { Amount::checked_add } else { subtract };
     payments.retain(|it| it.amount > Amount::ZERO);
     payments.sort_by_key(Payment::position);
     for payments in payments.chunk_by(|a, b| a.id.transaction == b.id.transaction) {
