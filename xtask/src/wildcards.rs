@@ -29,7 +29,7 @@ const PICKED_VARIANTS_MAX: usize = 3;
 const CORE_RECORDS: [&str; 5] = ["User", "Wallet", "Token", "WalletState", "Transaction"];
 
 /// The files and functions that pick out more variants, and for which all others are irrelevant.
-const EXEMPT: [(&str, &str); 5] = [
+const EXEMPT: [(&str, &str); 12] = [
     // What has no event of its own is `transaction.succeeded` or `transaction.failed`.
     ("crates/node/data/src/query/facts.rs", "add_change"),
     ("crates/node/data/src/query/facts.rs", "add_request"),
@@ -39,6 +39,14 @@ const EXEMPT: [(&str, &str); 5] = [
     ("crates/services/wallets/src/http/payments.rs", "payment_of"),
     // It reads the operations that make up a netting's bulletin board.
     ("crates/services/terminal/src/ledger.rs", "items"),
+    // These see only the tables that a move lists. A test in `left_behind.rs` places every table.
+    ("crates/cli/commands/src/carry/filter.rs", "carried_row"),
+    ("crates/cli/commands/src/carry/filter.rs", "operation_of"),
+    ("crates/cli/commands/src/carry/genesis_1/rows.rs", "rows"),
+    ("crates/cli/commands/src/carry/left_behind.rs", "classify"),
+    ("crates/core/ledger/src/ops/carry.rs", "check_subjects"),
+    ("crates/core/ledger/src/ops/carry.rs", "carry_row"),
+    ("crates/core/types/src/carry.rs", "check_row"),
 ];
 
 /// The variants that some patterns name, by the name of their enum.

@@ -169,3 +169,34 @@ impl LeftBehind {
         things.filter(|it| !has_lapsed(it)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kanjo_types::carry::CARRIED_TABLES;
+
+    /// A new table must be carried, listed as left behind, or named here.
+    #[test]
+    fn a_move_drops_only_what_is_derived_or_belongs_to_something_listed() {
+        let is_placed = |it: &&Table| CARRIED_TABLES.contains(it) || TABLES.contains(it);
+        let others = Table::ALL.iter().filter(|it| !is_placed(it)).map(|it| it.name());
+        let expected = [
+            "wallet_states",
+            "memberships",
+            "rows",
+            "netting_accounts",
+            "zone_packets",
+            "zone_receipts",
+            "zone_permits",
+            "bindings",
+            "mirrors",
+            "evm_code",
+            "evm_storage",
+            "evm_receipts",
+            "bridge_transfers",
+            "revocations",
+            "origins",
+        ];
+        assert_eq!(Vec::from_iter(others), expected);
+    }
+}
