@@ -161,37 +161,41 @@ pub(super) fn posting(mut posting: Value, rows: &[Row]) -> CliResult<Posting> {
     parse("a posting", posting)
 }
 
+#[derive(Deserialize)]
+struct User {
+    name: String,
+    access: Access,
+}
+
+#[derive(Deserialize)]
+struct Token {
+    symbol: String,
+    name: String,
+    decimals: u8,
+    issuer: String,
+    #[serde(default)]
+    policy: Policy,
+}
+
+#[derive(Deserialize)]
+struct Wallet {
+    owner: String,
+    #[serde(default, with = "kanjo_types::wide_integer")]
+    number: u64,
+    #[serde(default)]
+    balances: BTreeMap<String, Amount>,
+}
+
+#[derive(Deserialize)]
+struct Genesis {
+    time_ms: u64,
+    users: Vec<User>,
+    tokens: Vec<Token>,
+    wallets: Vec<Wallet>,
+}
+
 /// Returns the rows that a genesis defines.
 pub(super) fn genesis(chain: ChainId, mut genesis: Value) -> CliResult<Recorded> {
-    #[derive(Deserialize)]
-    struct User {
-        name: String,
-        access: Access,
-    }
-    #[derive(Deserialize)]
-    struct Token {
-        symbol: String,
-        name: String,
-        decimals: u8,
-        issuer: String,
-        #[serde(default)]
-        policy: Policy,
-    }
-    #[derive(Deserialize)]
-    struct Wallet {
-        owner: String,
-        #[serde(default, with = "kanjo_types::wide_integer")]
-        number: u64,
-        #[serde(default)]
-        balances: BTreeMap<String, Amount>,
-    }
-    #[derive(Deserialize)]
-    struct Genesis {
-        time_ms: u64,
-        users: Vec<User>,
-        tokens: Vec<Token>,
-        wallets: Vec<Wallet>,
-    }
     genesis.get_mut("tokens").into_iter().for_each(rename);
     let Genesis { time_ms, users, tokens, wallets } = parse("the genesis", genesis)?;
     let (version, previous, transaction, none) = (1, Hash::ZERO, chain.0, Hash::ZERO);
