@@ -24,6 +24,8 @@ CHECKS = [
 EMPTY_TABLES = {"nettings", "netting_accounts", "relations", "rows", "memberships"}
 # The SDKs' tests and the bridge demo read these from a node.
 EMPTY_TABLES |= {"evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers"}
+# The tests of a move read this one.
+EMPTY_TABLES |= {"origins"}
 # The guide to key recovery reads this one.
 EMPTY_TABLES |= {"revocations"}
 ZONE_TABLES = ("zone_", "mirror", "bindings")

@@ -197,7 +197,7 @@ pub enum Command {
     /// A token's books: open them, keep the chart, close periods, verify the closes.
     #[command(subcommand)]
     Books(BooksCommand),
-    /// Move a ledger in: from an export, or from CSV files of customers, balances and history.
+    /// Move a ledger in: an export, or CSV files of customers, balances and history.
     Import(ImportArgs),
     /// Write a ledger's accounts, tokens, history and tables to a directory, for a new ledger.
     Export(ExportArgs),

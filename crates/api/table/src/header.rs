@@ -64,13 +64,15 @@ fn uses_of(record: &Record<'_>, schema: Schema, options: &Options) -> Vec<Use> {
     };
     let mapped: Vec<_> = schema.columns.iter().map(|it| (it, mapped_title(it))).collect();
     let use_of = |title: &str| {
+        if title.is_empty() {
+            return Use::Untitled;
+        }
         let folded_title = folded(title);
         let is_title = |name: &&str| folded(name) == folded_title;
         let is_own =
             |column: &Column| is_title(&column.name) || column.aliases.iter().any(is_title);
         let by_option = mapped.iter().find(|(_, it)| it.as_ref() == Some(&folded_title));
         match (by_option, mapped.iter().find(|(column, _)| is_own(column))) {
-            _ if title.is_empty() => Use::Untitled,
             (Some((column, _)), _) | (None, Some((column, None))) => Use::Read(column.name),
             // The user has chosen another column in its place.
             (None, Some(_)) => Use::Ignored,
