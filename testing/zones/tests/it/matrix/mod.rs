@@ -201,7 +201,10 @@ impl Table {
             let mut cells = cells(line);
             (cells.next().unwrap().split(',').next().unwrap(), cells.collect())
         };
-        Self { columns, rows: lines.skip(1).take_while(|it| !it.is_empty()).map(row).collect() }
+        // No open ledger has a path for that. The tests of a move cover it.
+        let has_path = |it: &&str| !it.starts_with("| History that is carried");
+        let rows = lines.skip(1).take_while(|it| !it.is_empty()).filter(has_path);
+        Self { columns, rows: rows.map(row).collect() }
     }
 
     fn names(&self) -> Vec<&str> {
