@@ -199,7 +199,7 @@ pub enum Command {
     Books(BooksCommand),
     /// Move a ledger in: an export, or CSV files of customers, balances and history.
     Import(ImportArgs),
-    /// Write a ledger's accounts, tokens, history and tables to a directory, for a new ledger.
+    /// Write a ledger's accounts, tokens, history and tables out, for a new ledger.
     Export(ExportArgs),
     /// Transactions: show one, or collect signatures from several keys.
     #[command(subcommand)]

@@ -92,7 +92,8 @@ fn per_byte_max(target: &str) -> usize {
         "decode_signed_transaction" => 320,
         // An absent tally has three bytes. The ledger limits a message to 64 KiB.
         "netting_message" => 320,
-        "bank_file" => 192,
+        // A row of CSV, which has at most 64 KiB, is read with each separator, several times.
+        "bank_file" => 448,
         // These hold records, and so rows of nulls.
         "decode_block" | "decode_evidence" | "decode_record" => 128,
         "proof_bytes" | "zone_evidence" => 128,
