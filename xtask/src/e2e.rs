@@ -77,13 +77,13 @@ impl Suite {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// Returns the test programs and the name prefix of the suite's ignored tests, if it has any.
+    /// Returns the test programs and the name prefixes (`a|b`) of the suite's ignored tests.
     fn slow_tests(self) -> Option<(&'static [&'static str], &'static str)> {
         match self {
             Self::Crash => Some((&["cli"], "crash::")),
             Self::Cluster => Some((&["cli", "lab"], "cluster_")),
             Self::Recovery => Some((&["cli"], "recovery")),
-            Self::Upgrade => Some((&["cli", "compatibility"], "(upgrade|moved)::")),
+            Self::Upgrade => Some((&["cli", "compatibility"], "upgrade::|moved::")),
             Self::Chaos => Some((&["chaos"], "chaos::")),
             Self::Deploy => Some((&["cli"], "deploy::")),
             Self::Drills => Some((&["lab"], "drill_")),
@@ -148,7 +148,7 @@ impl Suite {
     /// Returns a command that runs the suite's ignored tests, except those of a filter expression.
     fn slow_tests_except(self, excluded: &str) -> Result<Command> {
         let (programs, prefix) = self.slow_tests().context("the suite has no ignored tests")?;
-        let mut command = process_tests(programs, &format!("test(/^{prefix}/) - {excluded}"))?;
+        let mut command = process_tests(programs, &format!("test(/^({prefix})/) - {excluded}"))?;
         command.arg("--run-ignored=only");
         Ok(command)
     }
@@ -240,7 +240,8 @@ mod tests {
                         file.ancestors().find(|it| it.parent().unwrap().ends_with("tests/it"));
                     let module = format!("{}::", top.unwrap().file_stem().unwrap().display());
                     let is_built = package.targets.iter().any(|it| programs.contains(&&*it.name));
-                    assert!(is_built && module.starts_with(prefix), "{file:?} is not in {name}");
+                    let is_named = prefix.split('|').any(|it| module.starts_with(it));
+                    assert!(is_built && is_named, "{file:?} is not in {name}");
                     with_tests.insert(name.to_owned());
                 }
             }
