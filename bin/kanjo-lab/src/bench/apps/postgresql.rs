@@ -18,7 +18,8 @@ use tokio_postgres::Statement;
 pub const CONNECTIONS_MAX: usize = 16;
 
 /// The function locks wallets in the order of their ids, so that it cannot deadlock. A batch
-/// changes each balance once, by the sum of its payments.
+/// changes each balance once, by the sum of its payments. It joins the ids, because an index scan
+/// for `= ANY` sorts them again for each row that another batch has changed.
 const SCHEMA: &str = "
     CREATE TABLE wallets (id bigint PRIMARY KEY, balance bigint NOT NULL CHECK (balance >= 0))
         WITH (fillfactor = 70);
@@ -36,7 +37,8 @@ const SCHEMA: &str = "
             RETURN;
         END IF;
         INSERT INTO payments SELECT *, 1 FROM unnest(keys, ids, payers, payees);
-        PERFORM FROM wallets WHERE id = ANY (payers || payees) ORDER BY id FOR NO KEY UPDATE;
+        PERFORM FROM wallets JOIN (SELECT DISTINCT unnest(payers || payees) AS id) it USING (id)
+            ORDER BY id FOR NO KEY UPDATE OF wallets;
         UPDATE wallets SET balance = balance + change FROM (
             SELECT wallet, sum(change) AS change FROM (
                 SELECT unnest(payers), -1 UNION ALL SELECT unnest(payees), 1
