@@ -30,3 +30,4 @@ jobs:
           cache: dev
           save: ${{ github.ref == 'refs/heads/main' }}
       - run: .ci/run
+      - run: cargo xtask test --long

@@ -12,6 +12,7 @@ mod e2e;
 mod layers;
 mod libraries;
 mod lint;
+mod long;
 mod modules;
 mod nextest;
 mod planted_bugs;
@@ -47,7 +48,7 @@ use tools::table;
         cargo xtask check ledger fee   only the tests whose name contains 'fee'\n  \
         cargo xtask test               the quick tier\n  \
         cargo xtask test --changed     and the slower tests of what you have edited\n  \
-        cargo xtask test --full        everything that CI runs\n  \
+        cargo xtask test --full        all regular tests, and the lints\n  \
         cargo xtask e2e crash sim      two slow suites"
 )]
 enum Task {

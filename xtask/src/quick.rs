@@ -60,7 +60,7 @@ pub fn run(text: &str, report: &mut Report) {
             results.skip(count - tests.len(), "the README's requests need curl");
         }
         tests.sort_by_key(|test| set.position(test));
-        results.notes.push("`cargo xtask test --full` runs all that CI runs".to_owned());
+        results.notes.push("`cargo xtask test --full` runs all regular tests".to_owned());
         runner::run(&tests, results)
     });
 }

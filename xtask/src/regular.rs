@@ -7,7 +7,7 @@ use crate::selection::{self, Test, TestSet};
 use crate::tools::MissingTools;
 use crate::tools::table::{CHROMIUM, CLIPPY, LINTS, NEXTEST, NODE, RUSTFMT, TESTS};
 use crate::workspace::Workspace;
-use crate::{changed, libraries, lint, nextest, quick, tools, web};
+use crate::{changed, libraries, lint, long, nextest, quick, tools, web};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::path::Path;
@@ -38,12 +38,15 @@ pub struct Tier {
     #[arg(long, value_name = "REVISION", require_equals = true)]
     #[arg(num_args = 0..=1, default_missing_value = "HEAD")]
     changed: Option<String>,
-    /// Run everything that CI runs. Installs the test tools.
+    /// Run the lints and all regular tests. Installs the test tools.
     #[arg(long)]
     full: bool,
-    /// Like --full, without the tests of the quick tier.
+    /// Like --full, without the quick tier and the long tests.
     #[arg(long)]
     rest: bool,
+    /// Run the long tests.
+    #[arg(long)]
+    long: bool,
 }
 
 /// Lints and tests one package, or runs the unit tests of all libraries.
@@ -96,8 +99,10 @@ fn run_with_own_tools(
 /// Runs a tier, and prints a summary.
 pub fn test(tier: &Tier, filter: &Filter) -> Result<()> {
     let mut report = Report::start();
-    if tier.full || tier.rest {
-        full(if tier.rest { quick::tests() } else { TestSet::default() }, filter, &mut report);
+    if tier.full || tier.rest || tier.long {
+        let only = tier.long.then(long::tests);
+        let except = if tier.rest { quick::tests().or(long::tests()) } else { TestSet::default() };
+        full(&Part { only, except }, filter, &mut report);
         return report.finish();
     }
     let files = tier.changed.as_deref().map(changed::files).transpose()?;
@@ -144,8 +149,27 @@ fn add_changed(files: &[String], filter: &Filter, report: &mut Report) {
 /// Playwright's options that select the browser tests of the regular tiers.
 const SMOKE_TESTS: [&str; 2] = ["--grep", "@smoke"];
 
-/// Runs everything that CI runs, apart from the Rust tests in `except`.
-fn full(except: TestSet<'_>, filter: &Filter, report: &mut Report) {
+/// A part of the full tier.
+struct Part<'a> {
+    /// The only Rust tests to run, if not all. No other kind of test runs then.
+    only: Option<TestSet<'a>>,
+    except: TestSet<'a>,
+}
+
+impl Part<'_> {
+    fn contains(&self, test: &Test<'_>) -> bool {
+        self.only.as_ref().is_none_or(|it| it.contains(test)) && !self.except.contains(test)
+    }
+
+    fn filterset(&self) -> String {
+        let all = self.only.as_ref().map_or("all()".to_owned(), TestSet::filterset);
+        format!("{all} - {}", self.except.filterset())
+    }
+}
+
+/// Runs the lints, and a part of the regular tests.
+fn full(part: &Part<'_>, filter: &Filter, report: &mut Report) {
+    let has_other_kinds = filter.text.is_none() && part.only.is_none();
     let mut missing = MissingTools::default();
     let programs = prepare(report, &mut missing);
     if report.has_failed() {
@@ -154,13 +178,13 @@ fn full(except: TestSet<'_>, filter: &Filter, report: &mut Report) {
     // The other tests leave a core idle at times, and these need no more than that.
     let mut docs = None;
     std::thread::scope(|scope| {
-        if filter.text.is_none() {
+        if has_other_kinds {
             scope.spawn(|| docs = Some(Phase::run("doc tests", doc_tests)));
         }
-        report.run("Rust tests", |it| rust_tests(&programs, &except, filter, &missing, it));
+        report.run("Rust tests", |it| rust_tests(&programs, part, filter, &missing, it));
     });
     report.phases.extend(docs);
-    if filter.text.is_none() {
+    if has_other_kinds {
         report.run("browser tests", |results| {
             results.unless_missing(missing.among(&[&NODE, &CHROMIUM]), |results| {
                 web::test(Profile::Optimised, &SMOKE_TESTS, results)
@@ -174,7 +198,7 @@ fn full(except: TestSet<'_>, filter: &Filter, report: &mut Report) {
 /// reported as skipped.
 fn rust_tests(
     programs: &[TestProgram],
-    except: &TestSet<'_>,
+    part: &Part<'_>,
     filter: &Filter,
     missing: &MissingTools,
     results: &mut Results,
@@ -183,18 +207,18 @@ fn rust_tests(
     let all = selection::list(programs)?;
     TESTS.iter().try_for_each(|tool| tool.tests().check(&all))?;
     TestSet::new(changed::COVERAGE.iter().flat_map(|it| it.1).copied()).check(&all)?;
+    long::tests().check(&all)?;
     let wanted = all.iter().filter(|test| test.name.contains(filter.text()));
     let (ignored, regular): (Vec<_>, Vec<_>) = wanted.partition(|test| test.is_ignored);
     let unavailable = missing.tests();
-    let lacking = regular.iter().filter(|it| unavailable.contains(it) && !except.contains(it));
+    let lacking = regular.iter().filter(|it| unavailable.contains(it) && part.contains(it));
     results.skip(lacking.count(), "they need an unavailable tool");
     let reason = "slow tests (cargo xtask e2e), generators, and tests that need outside files";
     results.skip(ignored.len(), reason);
     let mut command = nextest::command(Profile::Optimised, "run")?;
     command.arg("--workspace");
-    if !except.is_empty() || !unavailable.is_empty() {
-        let (except, unavailable) = (except.filterset(), unavailable.filterset());
-        command.arg(format!("--filterset=all() - {except} - {unavailable}"));
+    if part.only.is_some() || !part.except.is_empty() || !unavailable.is_empty() {
+        command.arg(format!("--filterset={} - {}", part.filterset(), unavailable.filterset()));
     }
     nextest::run(command.args(&filter.text).args(&filter.options), results)
 }

@@ -81,6 +81,12 @@ impl<'a> TestSet<'a> {
         Self(rules.into_iter().map(Rule::parse).collect())
     }
 
+    /// Adds the tests of another set.
+    pub fn or(mut self, other: Self) -> Self {
+        self.0.extend(other.0);
+        self
+    }
+
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
