@@ -1,8 +1,8 @@
 //! The long tests, `cargo xtask test --long`: the regular tests that `.ci/run` leaves out, so that
-//! it takes about an hour on two cores. `--full`, `--changed` and `check` include them.
+//! it takes about an hour on two cores. `--full`, `check` and `--changed` do not leave them out.
 //!
-//! A test belongs here if it takes about 20 seconds or more, and a shorter one still covers the
-//! common case of its feature.
+//! These are tests of about 20 seconds or more, and modules that consist largely of such tests.
+//! Not all that they cover has a shorter test, so run them after a change in their area.
 
 use crate::selection::TestSet;
 

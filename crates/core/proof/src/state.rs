@@ -1,4 +1,4 @@
-//! The state commitment: 48 tables × 64 partitions, each an *indexed Merkle tree*.
+//! The state commitment: up to 64 tables × 64 partitions, each an *indexed Merkle tree*.
 //!
 //! ```text
 //! state root       SHA-256("kanjo/state/1" ‖ RFC 6962 root over 4,096 partition roots)
