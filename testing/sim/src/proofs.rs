@@ -52,8 +52,8 @@ pub fn check_wallet(
     let wallet = ledger.leaves_of(Wallets).find(RowKey::wallet(id)).ok_or(Missing("the wallet"))?;
     let (table, first) = (ledger.leaves_of(WalletStates), RowKey::wallet_state(id, TokenId(0)));
     let low = table.floor(first.partition(), first);
-    let states = std::iter::successors(table.successor(&low), |leaf| table.successor(leaf))
-        .take_while(|leaf| ledger.states().at(leaf.slot).is_some_and(|row| row.wallet == id))
+    let states = table
+        .between(first.partition(), first, RowKey::wallet_state(id, TokenId(u32::MAX)))
         .map(|leaf| builder.row(WalletStates, &leaf))
         .collect::<Result<_, _>>()?;
     let proof = WalletProof {

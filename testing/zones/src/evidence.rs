@@ -20,9 +20,8 @@ impl Chain {
         let rows = self.ledger.auxiliary(table);
         let path = |at: Slot| self.trees.path(table, at.partition, at.slot).expect("a path");
         let bound = rows.floor(from.partition(), RowKey::MIN);
-        let leaves = std::iter::successors(Some(bound), |placed| rows.successor(placed));
-        let (below, within): (Vec<_>, Vec<_>) =
-            leaves.take_while(|it| it.leaf.key <= to).partition(|it| it.leaf.key < from);
+        let leaves = rows.between(from.partition(), RowKey::MIN, to);
+        let (below, within): (Vec<_>, Vec<_>) = leaves.partition(|it| it.leaf.key < from);
         let PlacedLeaf { slot, leaf, .. } = below.last().copied().unwrap_or(bound);
         let low = ProvenLeaf { leaf: leaf.blind(), path: path(slot) };
         let row = |PlacedLeaf { slot, leaf, .. }| ProvenRow {

@@ -328,14 +328,25 @@ impl<const N: usize, V: Value> Cache<N, V> {
         self.pool.storage.fail(StoreError::damaged(format!("an entry of {:?} is lost", self.space)))
     }
 
-    /// Names `key` to a [`Prefetch`], for a look-up at ledger time `time_ms`.
+    /// Names `key` to a [`Prefetch`] for a look-up at ledger time `time_ms`, and returns its value,
+    /// which may have expired, once that is known.
     #[inline]
-    pub fn prefetch(&self, key: &[u8; N], time_ms: u64, prefetch: &mut Prefetch) {
-        if self.known(key, time_ms).is_none()
-            && let Some(found) = prefetch.exchange(&self.pool.storage, self.request(key))
-        {
-            self.take_result(key, found);
-        }
+    pub fn prefetch(
+        &self,
+        key: &[u8; N],
+        time_ms: u64,
+        prefetch: &mut Prefetch,
+    ) -> Option<Option<&V>> {
+        self.known(key, time_ms).or_else(|| {
+            let found = prefetch.exchange(&self.pool.storage, self.request(key))?;
+            Some(self.take_result(key, found))
+        })
+    }
+
+    /// Returns the keys whose changes may not be in the store yet.
+    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = [u8; N]> {
+        let frozen = self.frozen.iter().flat_map(|it| it.entries.iter());
+        self.dirty.iter().chain(frozen).map(|entry| entry.key)
     }
 
     /// Accounts for a change of all entries' bytes, and of the dirty ones'.

@@ -19,6 +19,7 @@
 //! | `memory` | a store in memory, for the simulator and for tests |
 //! | `storage` | a store with the budgets of its caches; flushes and prefetches |
 //! | `cache` | a cached map |
+//! | `hashed` | a cached map that can be scanned |
 //! | `ordered` | a cached map that is linked in key order |
 //! | `tests` | the caches against a plain map |
 //!
@@ -29,6 +30,7 @@
 #![forbid(unsafe_code)]
 
 mod cache;
+mod hashed;
 mod memory;
 mod ordered;
 mod space;
@@ -36,6 +38,7 @@ mod storage;
 mod store;
 
 pub use cache::{Cache, Expiring, Value};
+pub use hashed::HashedMap;
 pub use memory::MemoryStore;
 pub use ordered::{Head, Link, OrderedMap};
 pub use space::{Kind, Part, Space, has_expired};

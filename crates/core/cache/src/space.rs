@@ -26,6 +26,10 @@ pub enum Kind {
     Indexes,
     /// Entries whose values start with their time of expiry; see [`Expiring`](crate::Expiring).
     Expiring,
+    /// External ids by key.
+    ExternalIds,
+    /// The pages and branches of the sorted runs of a state tree.
+    Runs,
 }
 
 /// A part of a store, whose entries have similar lifetimes.
@@ -40,7 +44,9 @@ pub enum Part {
     Ids,
     /// Idempotency keys, which expire after days.
     Keys,
-    /// Keys by slot, which are mostly appended.
+    /// External ids, which never change.
+    ExternalIds,
+    /// Keys by slot and sorted runs, which are mostly appended.
     Slots,
     /// The digests of the state trees, which are few and change all the time.
     Digests,
@@ -50,7 +56,8 @@ pub enum Part {
 
 impl Part {
     /// All parts, in the order in which a flush writes them.
-    pub const ALL: [Self; 5] = [Self::Ids, Self::Keys, Self::Slots, Self::Digests, Self::Rows];
+    pub const ALL: [Self; 6] =
+        [Self::Ids, Self::Keys, Self::ExternalIds, Self::Slots, Self::Digests, Self::Rows];
 
     /// Returns the part that has a key of the store.
     #[must_use]
@@ -58,7 +65,8 @@ impl Part {
         match *key {
             [kind, 0, ..] if kind == Kind::Expiring as u8 => Self::Ids,
             [kind, ..] if kind == Kind::Expiring as u8 => Self::Keys,
-            [kind, ..] if kind == Kind::Slots as u8 => Self::Slots,
+            [kind, ..] if kind == Kind::ExternalIds as u8 => Self::ExternalIds,
+            [kind, ..] if kind == Kind::Slots as u8 || kind == Kind::Runs as u8 => Self::Slots,
             [kind, ..] if kind == Kind::Groups as u8 => Self::Digests,
             _ => Self::Rows,
         }

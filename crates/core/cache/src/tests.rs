@@ -1,8 +1,8 @@
 //! The cached maps against a model, under every order of flushes, evictions and prefetches.
 
 use crate::{
-    Budget, Cache, Expiring, Flush, Head, Kind, Mark, MemoryStore, OrderedMap, Part, Prefetch,
-    Shard as _, StateStore, Storage, StoreError,
+    Budget, Cache, Expiring, Flush, HashedMap, Head, Kind, Mark, MemoryStore, OrderedMap, Part,
+    Prefetch, Shard as _, StateStore, Storage, StoreError,
 };
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -133,6 +133,63 @@ proptest! {
         prop_assert!(storage.usage().bytes <= bytes);
         drop(map);
         prop_assert_eq!((storage.usage().bytes, storage.usage().dirty_bytes), (0, 0));
+    }
+
+    #[test]
+    fn a_hashed_map_equals_its_model(
+        steps in proptest::collection::vec(step(), 0..120),
+        bytes in prop_oneof![Just(0usize), 0..3_000usize],
+    ) {
+        let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(bytes));
+        let open = |is_empty| HashedMap::<1, u32>::new(&storage.rows(), Kind::Rows.into(), is_empty);
+        let (mut map, mut model, mut durable) = (open(true), Model::new(), Model::new());
+        let (mut flush, mut prefetch) = (None::<(Flush, Model)>, None);
+        for step in steps {
+            match step {
+                Step::Put(key, value) => {
+                    map.set(&[key], Some(value));
+                    model.insert([key], value);
+                }
+                Step::Remove(key) => {
+                    map.set(&[key], None);
+                    model.remove(&[key]);
+                }
+                Step::Read(key) => prop_assert_eq!(map.get(&[key]), model.get(&[key])),
+                Step::Scan(key) => {
+                    let expected = model.range([key]..).map(|(key, value)| (*key, *value));
+                    prop_assert!(map.scan(&[key]).map(|(key, value)| (key, *value)).eq(expected));
+                }
+                Step::Freeze if flush.is_none() => {
+                    let (flush, _) = flush.insert((Flush::new(&storage, None), model.clone()));
+                    // The store's next space must not be scanned.
+                    flush.put(Kind::Indexes, &0u32);
+                    map.freeze(flush);
+                }
+                Step::Write => {
+                    if let Some((mut flush, state)) = flush.take() {
+                        flush.write().unwrap();
+                        durable = state;
+                    }
+                }
+                Step::Freeze | Step::Abandon => flush = None,
+                Step::Trim => storage.rows().trim(|visit| visit(&mut map)),
+                Step::Restart => {
+                    (flush, prefetch, model) = (None, None, durable.clone());
+                    map = open(model.is_empty());
+                }
+                Step::BeginPrefetch(key) => {
+                    let mut reads = Prefetch::default();
+                    map.prefetch(&[key], &mut reads);
+                    prefetch = reads.read().then_some((key, reads));
+                }
+                Step::EndPrefetch => {
+                    if let Some((key, mut reads)) = prefetch.take() {
+                        map.prefetch(&[key], &mut reads);
+                        prop_assert_eq!(map.get(&[key]), model.get(&[key]));
+                    }
+                }
+            }
+        }
     }
 }
 

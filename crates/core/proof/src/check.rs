@@ -18,6 +18,7 @@ use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, ReversalRecord};
 use kanjo_types::transaction::carried;
 use kanjo_types::{Genesis, Hash, Header, Record, Table, codec};
+use std::ops::RangeInclusive;
 
 /// Decodes a Borsh-encoded [`ProofBundle`] and verifies it. Never panics on any input; this is the
 /// entry point for fuzzing.
@@ -109,15 +110,8 @@ impl Proof {
 
 type CheckResult = Result<(VerifiedHeader, Fact), ProofError>;
 
-/// Verifies that `path` leads from `leaf` to the state root of `header`, in the table and partition
-/// of `key`.
-fn check_leaf(
-    header: &Header,
-    table: Table,
-    key: RowKey,
-    leaf: &BlindedLeaf,
-    path: &StatePath,
-) -> Result<(), ProofError> {
+/// Verifies that `path` is in the table and partition of `key`.
+fn check_partition(table: Table, key: RowKey, path: &StatePath) -> Result<(), ProofError> {
     if (path.table, path.partition) != (table, key.partition()) {
         return Err(ProofError::WrongPartition {
             expected: table,
@@ -126,13 +120,32 @@ fn check_leaf(
             found_partition: path.partition,
         });
     }
-    let computed =
-        path.root(leaf).map_err(|error| ProofError::StatePath { key: leaf.key, error })?;
+    Ok(())
+}
+
+/// Verifies the state root that the path of the leaf with `key` has led to.
+fn check_root(header: &Header, key: RowKey, computed: Hash) -> Result<(), ProofError> {
     if computed != header.state_root {
-        let expected = header.state_root;
-        return Err(ProofError::StateRootMismatch { key: leaf.key, expected, computed });
+        return Err(ProofError::StateRootMismatch { key, expected: header.state_root, computed });
     }
     Ok(())
+}
+
+impl ProvenLeaf {
+    /// Verifies the lower bound of a range against the header, and returns the keys of the unlinked
+    /// rows in that range.
+    fn check(
+        &self,
+        header: &Header,
+        table: Table,
+        range: &RangeInclusive<RowKey>,
+    ) -> Result<Vec<RowKey>, ProofError> {
+        let (Self { leaf, path }, key) = (self, self.leaf.key);
+        check_partition(table, *range.start(), path)?;
+        let (root, unlinked) =
+            path.root_below(leaf, range).map_err(|error| ProofError::StatePath { key, error })?;
+        check_root(header, key, root).map(|()| unlinked)
+    }
 }
 
 fn kind(record: &Record) -> &'static str {
@@ -145,7 +158,9 @@ impl ProvenRow {
         let wrong = ProofError::WrongRecord { expected: "a table row", found: kind(&self.record) };
         let (table, key) = self.record.table_and_key().ok_or(wrong)?;
         let leaf = Leaf { key, next: self.next, row: self.record.hash() };
-        check_leaf(header, table, key, &leaf.blind(), &self.path)?;
+        check_partition(table, key, &self.path)?;
+        let root = self.path.root(&leaf.blind());
+        check_root(header, key, root.map_err(|error| ProofError::StatePath { key, error })?)?;
         Ok((table, key))
     }
 }
@@ -165,7 +180,10 @@ impl AbsenceProof {
         if !(low < self.key && self.key < next) {
             return Err(ProofError::NotBetween { key: self.key, low, next });
         }
-        check_leaf(&self.at.header, self.table, self.key, &self.low.leaf, &self.low.path)?;
+        if let [next, ..] = self.low.check(&self.at.header, self.table, &(self.key..=self.key))?[..]
+        {
+            return Err(ProofError::NotBetween { key: self.key, low, next });
+        }
         Ok((at, Fact::Absence { table: self.table, key: self.key }))
     }
 }
@@ -185,22 +203,27 @@ pub(crate) fn check_range(
     if low.leaf.key >= from {
         return Err(ProofError::LowNotBelow { low: low.leaf.key, from });
     }
-    check_leaf(header, table, from, &low.leaf, &low.path)?;
-    let mut next = low.leaf.next;
+    let mut unlinked = low.check(header, table, &(from..=to))?.into_iter().peekable();
+    let mut linked = low.leaf.next;
+    let lower = |linked: RowKey, other: Option<&RowKey>| other.map_or(linked, |it| linked.min(*it));
     for row in rows {
         let (found_table, key) = row.check(header)?;
         if found_table != table {
             let found = kind(&row.record);
             return Err(ProofError::WrongRecord { expected: "a row of the range's table", found });
         }
+        let next = lower(linked, unlinked.peek());
         if key != next {
             return Err(ProofError::BrokenList { expected: next, found: key });
         }
         if key < from || key > to {
             return Err(ProofError::OutsideRange { key, from, to });
         }
-        next = row.next;
+        if unlinked.next_if_eq(&key).is_none() {
+            linked = row.next;
+        }
     }
+    let next = lower(linked, unlinked.peek());
     if next <= to { Err(ProofError::TruncatedRange { next, to }) } else { Ok(()) }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! - [`merkle`]: RFC 6962 trees (SHA-256) over transactions, receipts, record versions and headers.
 //! - [`state`]: the indexed Merkle trees (BLAKE3) that commit to every row of the ledger. [`path`]
-//!   is the Merkle path from one row to the state root of a header.
+//!   is the Merkle path from one row to the state root of a header. [`runs`] commit to the keys
+//!   of external ids.
 //! - [`light_client`]: starts from a genesis and verifies signed headers.
 //! - [`proof`] and [`ranges`]: the proofs that a node produces and a verifier checks. [`statement`]
 //!   describes the proven fact, [`file`](mod@file) is the JSON format, and [`error`] lists the
@@ -50,6 +51,7 @@ pub mod path;
 pub mod payment;
 pub mod proof;
 pub mod ranges;
+pub mod runs;
 pub mod state;
 pub mod statement;
 pub mod subject;

@@ -3,6 +3,7 @@
 //! Partitions are independent below their roots, so each contiguous run of them is an
 //! [`UpdateTask`] that one thread can execute on its own.
 
+use crate::runs::UNLINKED;
 use crate::state::{LeafUpdate, tree_index};
 use crate::tree::{Digest, GROUP, Summary, Tree, hash_groups, leaf_digests};
 use kanjo_types::invariant::guaranteed;
@@ -91,6 +92,7 @@ impl<'a> UpdateTask<'a> {
         if !removed.is_empty() {
             let nodes = removed.map(|slot| (node_id(tree, slot), [0; 32])).collect();
             all.propagate(nodes, &[(tree, leaves)]);
+            all.tree(tree).runs.iter_mut().for_each(|runs| runs.truncate(leaves));
         }
     }
 
@@ -111,6 +113,11 @@ impl<'a> UpdateTask<'a> {
         let leaves = order.iter().map(|(_, update)| (&update.leaf, update.table, update.partition));
         let nodes = order.iter().map(|(id, _)| *id).zip(leaf_digests(leaves)).collect();
         self.propagate(nodes, &sizes);
+        for unlinked @ (_, update) in order.iter().filter(|(_, it)| it.leaf.next == UNLINKED) {
+            if let Some(runs) = &mut self.tree(tree_of(unlinked)).runs {
+                runs.push(update.slot.into(), update.leaf.key);
+            }
+        }
     }
 
     fn tree(&mut self, tree: usize) -> &mut Tree {

@@ -2,10 +2,12 @@
 
 use crate::merkle::{self, MerkleError};
 use crate::state::{BlindedLeaf, TREES, partition_root, tree_depth, tree_index};
-use crate::{lanes, state};
+use crate::{lanes, runs, state};
 use borsh::{BorshDeserialize, BorshSerialize};
+use kanjo_types::record::RowKey;
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 
 /// The location of a leaf and the sibling digests on its path to the state root.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
@@ -19,6 +21,7 @@ pub struct StatePath {
     /// Number of leaves in the partition, including the bound leaf: 1 … 2³².
     pub leaves: u64,
     /// BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first.
+    /// If the partition has sorted runs, their digest follows, or in a lower bound their opening.
     pub siblings: Vec<Hash>,
     /// RFC 6962 path of the partition root among the 4,096 of all tables, lowest first: 12 hashes.
     pub partitions: Vec<Hash>,
@@ -53,6 +56,9 @@ pub enum StatePathError {
         /// Required number of siblings.
         needed: u32,
     },
+    /// The opening of the partition's sorted runs is malformed, or is that of another range.
+    #[error("it does not show the keys that the partition's sorted runs have in the range")]
+    Opening,
     /// The path above the partition root is invalid.
     #[error("in the tree of partition roots: {0}")]
     Partitions(#[from] MerkleError),
@@ -64,6 +70,41 @@ impl StatePath {
     /// # Errors
     /// Returns [`StatePathError`] if the location or the number of digests is invalid.
     pub fn root(&self, leaf: &BlindedLeaf) -> Result<Hash, StatePathError> {
+        match self.split_siblings() {
+            (siblings, [runs]) => self.root_with(leaf, siblings, Some(*runs)),
+            _ => self.root_with(leaf, &self.siblings, None),
+        }
+    }
+
+    /// Computes the state root for the lower bound of `range`. Also returns the keys of the
+    /// unlinked rows in that range, in ascending order.
+    ///
+    /// # Errors
+    /// Returns [`StatePathError`] as [`StatePath::root`] does, or if the runs are not opened.
+    pub fn root_below(
+        &self,
+        leaf: &BlindedLeaf,
+        range: &RangeInclusive<RowKey>,
+    ) -> Result<(Hash, Vec<RowKey>), StatePathError> {
+        let (siblings, opening @ [_, ..]) = self.split_siblings() else {
+            return Ok((self.root_with(leaf, &self.siblings, None)?, Vec::new()));
+        };
+        let (runs, keys) = runs::open(opening, range).ok_or(StatePathError::Opening)?;
+        Ok((self.root_with(leaf, siblings, Some(runs))?, keys))
+    }
+
+    /// Returns the siblings in the tree, and what follows them about its runs.
+    fn split_siblings(&self) -> (&[Hash], &[Hash]) {
+        let split = self.siblings.split_at_checked(tree_depth(self.leaves) as usize);
+        split.filter(|_| self.table == runs::TABLE).unwrap_or((&self.siblings, &[]))
+    }
+
+    fn root_with(
+        &self,
+        leaf: &BlindedLeaf,
+        siblings: &[Hash],
+        runs: Option<Hash>,
+    ) -> Result<Hash, StatePathError> {
         let tree = tree_index(self.table, self.partition)
             .ok_or(StatePathError::Partition(self.partition))?;
         if !(1..=state::LEAVES_MAX).contains(&self.leaves) {
@@ -73,13 +114,13 @@ impl StatePath {
             return Err(StatePathError::Slot { slot: self.slot, leaves: self.leaves });
         }
         let needed = tree_depth(self.leaves);
-        if self.siblings.len() != needed as usize {
-            let found = self.siblings.len();
+        if siblings.len() != needed as usize {
+            let found = siblings.len();
             return Err(StatePathError::Depth { found, leaves: self.leaves, needed });
         }
         let mut digest = leaf.digest(self.table, self.partition).0;
         let mut bits = self.slot;
-        for sibling in &self.siblings {
+        for sibling in siblings {
             digest = if bits & 1 == 0 {
                 lanes::hash_node(&digest, &sibling.0)
             } else {
@@ -87,7 +128,7 @@ impl StatePath {
             };
             bits >>= 1;
         }
-        let root = partition_root(self.table, self.partition, self.leaves, &Hash(digest));
+        let root = partition_root(self.table, self.partition, self.leaves, &Hash(digest), runs);
         let over_all = merkle::root_from_path(root, tree as u64, TREES as u64, &self.partitions)?;
         Ok(state::state_root(&over_all))
     }

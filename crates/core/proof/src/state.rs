@@ -17,7 +17,7 @@
 //! Slot 0 is the *bound leaf*. A new row takes the next slot or that of a retired row, and never
 //! moves. `next` is the next larger key in the partition, so the leaves also form a sorted linked
 //! list: one leaf with `key < x < next` proves that `x` is absent, and a run of leaves linked by
-//! `next` proves that a range is complete.
+//! `next` proves that a range is complete. External ids are in [sorted runs](crate::runs) instead.
 //!
 //! # Cost
 //! Updating a row changes one leaf; inserting one changes two (its own and its predecessor's). All
@@ -37,15 +37,17 @@ use crate::merkle;
 use crate::parallel;
 pub use crate::parallel::UpdateTask;
 use crate::path::StatePath;
-pub use crate::tree::empty_subtree;
+use crate::runs;
 use crate::tree::{Summary, Tree};
+pub use crate::tree::{empty_subtree, siblings_of_first};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Flush, Kind, Pool, Prefetch, Shard as _, Storage};
-use kanjo_types::hash::{TAG_PARTITION, TAG_STATE, digest};
+use kanjo_types::hash::{TAG_PARTITION, TAG_PARTITION_WITH_RUNS, TAG_STATE, digest};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{PARTITIONS, RowKey, TABLES_MAX};
 use kanjo_types::{Hash, Table};
 use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
 /// Number of tree positions in the state: one per partition of 64 tables. Those of the reserved
@@ -62,7 +64,8 @@ const _: () = assert!(TREES.is_power_of_two() && Table::ALL.len() * PARTITIONS <
 pub struct Leaf {
     /// Key of the row; [`RowKey::MIN`] in the bound leaf.
     pub key: RowKey,
-    /// The next larger key in the partition; [`RowKey::MAX`] if there is none.
+    /// The next larger key among the partition's linked rows; [`RowKey::MAX`] if there is none, and
+    /// [`runs::UNLINKED`] if this row is not linked.
     pub next: RowKey,
     /// Hash of the current version of the row; zero in the bound leaf.
     pub row: Hash,
@@ -153,17 +156,31 @@ fn tree_location(tree: usize) -> (Table, u16) {
     (table, narrow(tree % PARTITIONS, "there are 64 partitions"))
 }
 
-/// Computes the root of a partition from the root of its tree.
+/// Computes the root of a partition from the root of its tree, and the digest of its runs if it has
+/// any.
 #[must_use]
-pub fn partition_root(table: Table, partition: u16, leaves: u64, tree_root: &Hash) -> Hash {
-    numbered_partition_root(table as u8, partition, leaves, tree_root)
+pub fn partition_root(
+    table: Table,
+    partition: u16,
+    leaves: u64,
+    tree_root: &Hash,
+    runs: Option<Hash>,
+) -> Hash {
+    numbered_partition_root(table as u8, partition, leaves, tree_root, runs)
 }
 
-fn numbered_partition_root(table: u8, partition: u16, leaves: u64, tree_root: &Hash) -> Hash {
-    digest(
-        TAG_PARTITION,
-        &[&[table], &partition.to_le_bytes(), &leaves.to_le_bytes(), &tree_root.0],
-    )
+fn numbered_partition_root(
+    table: u8,
+    partition: u16,
+    leaves: u64,
+    tree_root: &Hash,
+    runs: Option<Hash>,
+) -> Hash {
+    let (tag, runs) = match &runs {
+        Some(Hash(runs)) => (TAG_PARTITION_WITH_RUNS, &runs[..]),
+        None => (TAG_PARTITION, &[][..]),
+    };
+    digest(tag, &[&[table], &partition.to_le_bytes(), &leaves.to_le_bytes(), &tree_root.0, runs])
 }
 
 /// Returns the partition roots of the table numbers that are reserved for later protocol versions.
@@ -175,7 +192,7 @@ pub fn reserved_roots() -> &'static [Hash] {
             let table = narrow(tree / PARTITIONS, "there are 64 tables");
             let partition = narrow(tree % PARTITIONS, "there are 64 partitions");
             let bound = Leaf::bound(RowKey::MAX).blind().bytes(table, partition);
-            numbered_partition_root(table, partition, 1, &Hash(lanes::hash_leaf(&bound)))
+            numbered_partition_root(table, partition, 1, &Hash(lanes::hash_leaf(&bound)), None)
         };
         (Table::ALL.len() * PARTITIONS..TREES).map(root).collect()
     });
@@ -187,6 +204,9 @@ pub fn reserved_roots() -> &'static [Hash] {
 pub fn state_root(over_partitions: &Hash) -> Hash {
     digest(TAG_STATE, &[&over_partitions.0])
 }
+
+/// What a flush stores of each open tree besides its digests, with the tree's index.
+type Heads = Vec<(u16, Summary, Option<runs::Head>)>;
 
 /// The trees of all partitions of all tables. A method that must read the store
 /// [unwinds](Storage::guard) if that fails.
@@ -239,16 +259,19 @@ impl StateTree {
             (summaries, empty.top)
         });
         let mut state = Self::with(storage, &EMPTY.0, EMPTY.1.clone());
-        let stored: Vec<(u16, Summary)> = storage.record_of(Kind::TreesHead).unwrap_or_default();
-        for (tree, summary) in &stored {
-            state.open_tree(usize::from(*tree)).summary = *summary;
+        let stored: Heads = storage.record_of(Kind::TreesHead).unwrap_or_default();
+        for (index, summary, head) in &stored {
+            let tree = state.open_tree(usize::from(*index));
+            tree.summary = *summary;
+            tree.runs.iter_mut().zip(*head).for_each(|(runs, head)| runs.head = head);
         }
-        state.refresh_top(stored.iter().map(|(tree, _)| usize::from(*tree)).collect());
+        state.refresh_top(stored.iter().map(|(index, ..)| usize::from(*index)).collect());
         state
     }
 
     fn with(storage: &Arc<Storage>, summaries: &[Summary], top: Vec<Hash>) -> Self {
-        let partitions = summaries.iter().map(|it| Tree { summary: *it, groups: None }).collect();
+        let closed = |summary: &Summary| Tree { summary: *summary, groups: None, runs: None };
+        let partitions = summaries.iter().map(closed).collect();
         Self { pool: storage.trees(), partitions, is_cold: true, top, root: Hash::ZERO }
     }
 
@@ -260,21 +283,29 @@ impl StateTree {
 
     /// Adds the changes since the last durable flush to `flush`.
     pub fn freeze(&mut self, flush: &mut Flush) {
-        let mut summaries = Vec::new();
-        for (index, Tree { summary, groups }) in (0u16..).zip(&mut self.partitions) {
+        let durable: Heads = self.pool.storage().record_of(Kind::TreesHead).unwrap_or_default();
+        for (index, _, head) in durable {
+            let runs = self.open_tree(usize::from(index)).runs.iter_mut();
+            runs.zip(head).for_each(|(runs, head)| runs.collect(head));
+        }
+        let mut heads = Heads::new();
+        for (index, Tree { summary, groups, runs }) in (0u16..).zip(&mut self.partitions) {
             if let Some(groups) = groups {
                 groups.freeze(flush);
-                summaries.push((index, *summary));
+                runs.iter_mut().for_each(|runs| runs.nodes.freeze(flush));
+                heads.push((index, *summary, runs.as_ref().map(|runs| runs.head)));
             }
         }
-        flush.put(Kind::TreesHead, &summaries);
+        flush.put(Kind::TreesHead, &heads);
     }
 
     /// Evicts digests until the cache is within its budget.
     pub fn trim(&mut self) {
         self.pool.trim(|visit| {
-            let groups = self.partitions.iter_mut().filter_map(|tree| tree.groups.as_deref_mut());
-            groups.for_each(|groups| visit(groups));
+            for Tree { groups, runs, .. } in &mut self.partitions {
+                groups.iter_mut().for_each(|groups| visit(&mut **groups));
+                runs.iter_mut().for_each(|runs| visit(&mut runs.nodes));
+            }
         });
     }
 
@@ -296,7 +327,7 @@ impl StateTree {
     #[must_use]
     pub fn partition_root(&self, table: Table, partition: u16) -> Option<Hash> {
         let held = tree_index(table, partition).and_then(|tree| self.partitions.get(tree))?;
-        Some(partition_root(table, partition, held.summary.leaves, &Hash(held.summary.root)))
+        Some(held.root((table, partition)))
     }
 
     /// Returns the state tree node above all partitions of a table.
@@ -381,10 +412,7 @@ impl StateTree {
         let mut dirty = trees;
         dirty.retain_mut(|position| {
             let root = match self.partitions.get(*position) {
-                Some(Tree { summary, .. }) => {
-                    let (table, number) = tree_location(*position);
-                    partition_root(table, number, summary.leaves, &Hash(summary.root))
-                }
+                Some(tree) => tree.root(tree_location(*position)),
                 None => {
                     let reserved = reserved_roots().get(*position - self.partitions.len());
                     *guaranteed(reserved, "every position has a tree or is reserved")
@@ -423,7 +451,7 @@ impl StateTree {
         let update = |(slot, leaf)| LeafUpdate { table, partition, slot, leaf };
         let updates: Vec<_> = (0..).zip(leaves).map(update).collect();
         assert!(!updates.is_empty(), "a partition has its bound leaf");
-        self.rollback(&[(table, partition, updates.len() as u64)], &updates);
+        self.rollback(&[(table, partition, 1)], &updates);
     }
 
     /// Returns the Merkle path from `slot` to the state root, or `None` if the slot does not exist.
@@ -434,7 +462,8 @@ impl StateTree {
         if u64::from(slot) >= held.summary.leaves {
             return None;
         }
-        let siblings = held.siblings(u64::from(slot));
+        let mut siblings = held.siblings(u64::from(slot));
+        siblings.extend(held.runs_digest());
         let mut partitions = Vec::with_capacity(TREES.ilog2() as usize);
         let mut position = TREES + tree;
         while position > 1 {
@@ -443,5 +472,24 @@ impl StateTree {
         }
         let leaves = held.summary.leaves;
         Some(StatePath { table, partition, slot, leaves, siblings, partitions })
+    }
+
+    /// Works like [`StateTree::path`] for the linked leaf below `range`. The path also shows all
+    /// unlinked keys in that range, so it must be short.
+    #[must_use]
+    pub fn path_below(
+        &self,
+        table: Table,
+        slot: u32,
+        range: &RangeInclusive<RowKey>,
+    ) -> Option<StatePath> {
+        let partition = range.start().partition();
+        let mut path = self.path(table, partition, slot)?;
+        let tree = self.partitions.get(tree_index(table, partition)?)?;
+        if let Some(runs) = tree.runs.as_ref().filter(|runs| runs.digest().is_some()) {
+            path.siblings.pop();
+            path.siblings.extend(runs.opening(range));
+        }
+        Some(path)
     }
 }

@@ -16,7 +16,8 @@
 //!   the digest of the empty subtree. Any other group in the store is left over from a rollback.
 
 use crate::lanes::{self, BATCH, LEAF_BYTES, NODE_BYTES};
-use crate::state::{LEAVES_MAX, Leaf, tree_depth};
+use crate::runs::{self, Runs};
+use crate::state::{LEAVES_MAX, Leaf, partition_root, tree_depth};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Kind, Pool, Prefetch, Space, Value};
 use kanjo_types::invariant::{guaranteed, narrow};
@@ -110,6 +111,8 @@ pub(crate) struct Tree {
     pub summary: Summary,
     /// `None` as long as the tree has never had more than one leaf.
     pub groups: Option<Box<Groups>>,
+    /// `None` unless the tree is open, and its table can have unlinked rows.
+    pub runs: Option<Box<Runs>>,
 }
 
 impl Tree {
@@ -117,6 +120,21 @@ impl Tree {
     pub(crate) fn open(&mut self, pool: &Pool, (table, partition): (Table, u16)) {
         let space = Space::new(Kind::Groups, table as u8, partition);
         self.groups.get_or_insert_with(|| Box::new(Cache::new(pool, space, Some(u64::MAX))));
+        if table == runs::TABLE {
+            let open = || Box::new(Runs::open(pool, (table, partition), Default::default()));
+            self.runs.get_or_insert_with(open);
+        }
+    }
+
+    /// Returns the digest of the runs, if there are any.
+    pub(crate) fn runs_digest(&self) -> Option<Hash> {
+        self.runs.as_ref()?.digest()
+    }
+
+    /// Returns the root of partition `(table, partition)`.
+    pub(crate) fn root(&self, (table, partition): (Table, u16)) -> Hash {
+        let Summary { leaves, root } = self.summary;
+        partition_root(table, partition, leaves, &Hash(root), self.runs_digest())
     }
 
     fn groups(&self) -> &Groups {
@@ -177,7 +195,7 @@ impl Tree {
 }
 
 /// Returns the digest above a power of two of adjacent digests.
-fn subtree(digests: &[Digest]) -> Digest {
+pub(crate) fn subtree(digests: &[Digest]) -> Digest {
     match digests {
         [only] => *only,
         _ => {
@@ -209,13 +227,23 @@ pub(crate) fn leaf_digests<'a>(
     digests
 }
 
+/// Returns the siblings from the first of these leaves to the root of their subtree, lowest first.
+/// They commit to all the others.
+#[must_use]
+pub fn siblings_of_first(table: Table, partition: u16, leaves: &[Leaf]) -> Vec<Hash> {
+    let mut nodes = leaf_digests(leaves.iter().map(|leaf| (leaf, table, partition)));
+    nodes.resize(leaves.len().next_power_of_two(), [0; 32]);
+    let levels = std::iter::successors(Some(nodes), |nodes| Some(hash_pairs(nodes)));
+    levels.map_while(|nodes| nodes.get(1).copied().map(Hash)).collect()
+}
+
 /// Returns the ancestor three levels above each group of eight adjacent digests.
 pub(crate) fn hash_groups(digests: &[Digest]) -> Vec<Digest> {
     (1..STEP).fold(hash_pairs(digests), |below, _| hash_pairs(&below))
 }
 
 /// Hashes adjacent pairs of digests into their parents.
-fn hash_pairs(digests: &[Digest]) -> Vec<Digest> {
+pub(crate) fn hash_pairs(digests: &[Digest]) -> Vec<Digest> {
     let mut parents = vec![[0; 32]; digests.len() / 2];
     let (pairs, _) = digests.as_flattened().as_chunks::<NODE_BYTES>();
     for (pairs, out) in pairs.chunks(BATCH).zip(parents.chunks_mut(BATCH)) {

@@ -140,6 +140,8 @@ pub const TAG_EVM_KEY: Tag = Tag(b"kanjo/evm-key/1\0");
 pub const TAG_STATE: Tag = Tag(b"kanjo/state/1\0\0\0");
 /// The root of one partition of one table.
 pub const TAG_PARTITION: Tag = Tag(b"kanjo/part/1\0\0\0\0");
+/// The root of a partition that has sorted runs.
+pub const TAG_PARTITION_WITH_RUNS: Tag = Tag(b"kanjo/part/2\0\0\0\0");
 /// The trial balance to which the close of a period commits.
 pub const TAG_TRIAL_BALANCE: Tag = Tag(b"kanjo/trial/1\0\0\0");
 /// Digest of what an administrative action replaces.

@@ -23,7 +23,9 @@ use kanjo_ledger::block::{receipt_hash, rows_root};
 use kanjo_limits::FairSemaphore;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::query::history::{self, BlockCursor};
-use kanjo_node_data::query::proofs::{LeafWithPath, ProofAnswer, ProofQuery, ProofTarget};
+use kanjo_node_data::query::proofs::{
+    LeafWithPath, ProofAnswer, ProofQuery, ProofTarget, RangeLeaves,
+};
 use kanjo_node_data::query::reader::Reader;
 use kanjo_node_data::query::rows::token_of;
 use kanjo_node_engine::pipeline::sequencer::{StateQuery, ToSequencer};
@@ -55,6 +57,7 @@ static SLOT_QUERIES: LazyLock<FairSemaphore> = LazyLock::new(|| FairSemaphore::n
 /// pipeline. Pauses below the timer's resolution are skipped.
 const PAUSE_PER_ROW: Duration = Duration::from_micros(20);
 const PAUSE_MIN: Duration = Duration::from_millis(2);
+const HASHES_PER_ROW: usize = 16;
 
 /// Wraps a proof in a file, with the chain of memberships from the genesis to the voters that
 /// signed it.
@@ -95,7 +98,9 @@ pub(super) async fn query_state(api: &Api, target: ProofTarget) -> Result<ProofA
     // A task of its own holds the permit, because the query goes on if the client disconnects.
     let answered = tokio::spawn(async move {
         let answer: ProofAnswer = answer.await.ok()?;
-        let rows = answer.lists.iter().map(|list| 1 + list.rows.len()).sum::<usize>();
+        // The opening of sorted runs costs about as much as the paths of rows that are as long.
+        let low = |list: &RangeLeaves| 1 + list.low.path.siblings.len() / HASHES_PER_ROW;
+        let rows = answer.lists.iter().map(|list| low(list) + list.rows.len()).sum::<usize>();
         let pause = PAUSE_PER_ROW * u32::try_from(rows + answer.states.len()).unwrap_or(u32::MAX);
         if pause >= PAUSE_MIN {
             // Only the next query waits.

@@ -3,7 +3,7 @@
 //! ```text
 //! DIR/tree/     the LSM tree of the rows
 //! DIR/verified  fingerprints of its tables
-//! DIR/PART/     the same two for each other part: ids, keys, slots and digests
+//! DIR/PART/     the same two for each other part: ids, keys, external-ids, slots and digests
 //! DIR/height    the height of the newest mark, for programs that do not open the store
 //! DIR/scratch/  temporary stores, which opening deletes
 //! DIR/damaged   if it exists, the store is emptied when it is next opened
@@ -35,7 +35,7 @@ use std::{fs, io};
 /// The key of each tree's own record, below all others: [`FORMAT`], then [`Ages`].
 const OWN_KEY: &[u8] = &[0];
 /// The version of the keys and values. A store of another version is rebuilt.
-const FORMAT: u8 = 3;
+const FORMAT: u8 = 4;
 /// Small blocks and few entries between restarts make a point read cheap.
 const LAYOUT: Layout = Layout {
     runs_before_compaction: 4,
@@ -107,6 +107,7 @@ fn part_dir(part: Part) -> &'static str {
     match part {
         Part::Ids => "ids",
         Part::Keys => "keys",
+        Part::ExternalIds => "external-ids",
         Part::Slots => "slots",
         Part::Digests => "digests",
         Part::Rows => "",

@@ -8,7 +8,7 @@ import type { Header, Proof, RowKey, SignedHeader, Table } from "../ledger.js";
 import { headerHash, type VerifiedHeader } from "./light-client.js";
 import { inclusionRoot, isConsistent } from "./merkle.js";
 import { balanceKey, type KeyRange } from "./row-key.js";
-import { checkCreation, checkLeaf, checkRange, checkReceipt, checkRow, checkTransaction, ensure } from "./rows.js";
+import { checkCreation, checkLow, checkRange, checkReceipt, checkRow, checkTransaction, ensure } from "./rows.js";
 import { checkStatement, type VerifiedStatement } from "./statement.js";
 import { filterBounds } from "./table-key.js";
 
@@ -104,7 +104,7 @@ function factAt(proof: Extract<Proof, { at: SignedHeader }>, certify: Certify): 
     case "absence": {
       const { table, key, low } = proof;
       ensure(low.leaf.key < key && key < low.leaf.next, "not_between", "the key is not between two adjacent rows");
-      checkLeaf(header, table, key, low.leaf, low.path);
+      ensure(checkLow(header, { table, from: key, to: key }, low).length === 0, "not_between", "a row has the key");
       return { kind: "absence", table, key };
     }
     case "range": {

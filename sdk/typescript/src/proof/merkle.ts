@@ -64,11 +64,20 @@ function keyedHash(name: string, length: number): (hex: string) => Hash {
 /** Returns the form in which a leaf holds the hash of a row. */
 export const blindRow = keyedHash("row", 64);
 const stateLeaf = keyedHash("leaf", 128);
-const stateNode = keyedHash("node", 64);
+export const stateNode = keyedHash("node", 64);
+
+/** Splits a path into the siblings in its tree, and what follows them about sorted runs. */
+export function splitPath({ table, leaves, siblings }: StatePath): [Hash[], Hash[]] {
+  const depth = table === "external_ids" ? 32 - Math.clz32(leaves - 1) : siblings.length;
+  return [siblings.slice(0, depth), siblings.slice(depth)];
+}
 
 /** Returns the state root that a path leads to, or `undefined` if it does not fit its trees. */
-export function stateRoot(leaf: BlindedLeaf, { table, partition, slot, leaves, siblings, partitions }: StatePath) {
+export function stateRoot(leaf: BlindedLeaf, path: StatePath) {
+  const { table, partition, slot, leaves, partitions } = path;
+  const [siblings, runs] = splitPath(path);
   const depth = 32 - Math.clz32(leaves - 1);
+  if (runs.length > 1) return undefined;
   if (partition >= PARTITIONS || leaves > 2 ** 32 || slot >= leaves || siblings.length !== depth) return undefined;
   const [number = 0] = encode(Table, table);
   const tree = bytesToHex(Uint8Array.of(number, ...encode(u16, partition)));
@@ -76,7 +85,7 @@ export function stateRoot(leaf: BlindedLeaf, { table, partition, slot, leaves, s
     (hash, sibling, level) => stateNode((slot >>> level) & 1 ? sibling + hash : hash + sibling),
     stateLeaf(leaf.key + leaf.next + leaf.blinded_row + tree),
   );
-  const partitionRoot = digest("kanjo/part/1", tree, encode(u64, leaves), root);
+  const partitionRoot = digest(`kanjo/part/${1 + runs.length}`, tree, encode(u64, leaves), root, ...runs);
   const top = inclusionRoot(partitionRoot, PARTITIONS * number + partition, STATE_TREES, partitions);
   return top && digest("kanjo/state/1", top);
 }

@@ -9,6 +9,7 @@ import type { RowKey, StatePath, Table } from "../ledger.js";
 import { transactionId } from "../transaction.js";
 import { blindRow, inclusionRoot, stateRoot } from "./merkle.js";
 import { type KeyRange, locate, partitionOf } from "./row-key.js";
+import { openRuns } from "./runs.js";
 
 /** Throws a {@link ProofError} unless `condition` holds. */
 export function ensure(condition: unknown, code: string, problem: string): asserts condition {
@@ -21,7 +22,7 @@ export const recordHash = (record: Record): Hash => digest("kanjo/record/1", enc
 export const spentHash = (state: Hash): Hash => digest("kanjo/spent/1", state);
 
 /** Verifies that a leaf is in the header's state, in the partition of `key`. */
-export function checkLeaf(header: Header, table: Table, key: RowKey, leaf: BlindedLeaf, path: StatePath): void {
+function checkLeaf(header: Header, table: Table, key: RowKey, leaf: BlindedLeaf, path: StatePath): void {
   ensure(path.table === table && path.partition === partitionOf(key), "wrong_partition", "a path is of another tree");
   const root = stateRoot(leaf, path);
   ensure(root, "state_path", "a path does not fit its tree");
@@ -36,6 +37,13 @@ export function checkRow(header: Header, { record, next, path }: ProvenRow): [Ta
   return [table, key];
 }
 
+/** Verifies the lower bound of a range, and returns the keys of the unlinked rows in that range. */
+export function checkLow(header: Header, { table, from, to }: KeyRange, low: ProvenLeaf): RowKey[] {
+  const [path, unlinked] = openRuns(low.path, from, to);
+  checkLeaf(header, table, from, low.leaf, path);
+  return unlinked;
+}
+
 /** Verifies that `rows` are all rows of a range, and returns their records. */
 export function checkRange(
   header: Header,
@@ -46,16 +54,18 @@ export function checkRange(
   const isValid = /[^0]/.test(from) && from <= to && partitionOf(from) === partitionOf(to);
   ensure(isValid, "invalid_range", "the range is empty or spans partitions");
   ensure(low.leaf.key < from, "low_not_below", "the lower bound is not below the range");
-  checkLeaf(header, table, from, low.leaf, low.path);
-  let { next } = low.leaf;
+  const unlinked = checkLow(header, { table, from, to }, low).toReversed();
+  let linked = low.leaf.next;
+  const next = (other = unlinked.at(-1)) => (other && other < linked ? other : linked);
   for (const row of rows) {
     const [found, key] = checkRow(header, row);
     ensure(found === table, "wrong_record", `a row is of ${found}, not of ${table}`);
-    ensure(key === next, "broken_list", `row ${next} is missing`);
+    ensure(key === next(), "broken_list", `row ${next()} is missing`);
     ensure(from <= key && key <= to, "outside_range", `row ${key} is outside the range`);
-    next = row.next;
+    if (key === linked) linked = row.next;
+    else unlinked.pop();
   }
-  ensure(next > to, "truncated_range", `row ${next} is missing`);
+  ensure(next() > to, "truncated_range", `row ${next()} is missing`);
   return rows.map((row) => row.record);
 }
 

@@ -5,6 +5,7 @@ use super::PreparedTransaction;
 use crate::state::State;
 use crate::transaction::log_budget::FREE_PAYMENT_BYTES;
 use kanjo_cache::Prefetch;
+use kanjo_proof::runs;
 use kanjo_types::label::{LabelKind, LabelSubject, LabelTarget};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::{Operation, TokenId, TransactionBody, UserId, WalletId};
@@ -133,7 +134,12 @@ impl State {
         let Some((target, _)) = operation.as_label() else { return };
         let known = transaction.external_id.as_deref().copied();
         let key = known.or_else(|| external_id_of(operation, transaction.transaction.body.author));
-        key.inspect(|key| self.auxiliary(Table::ExternalIds).prefetch_new(key, prefetch));
+        if let Some(key) = &key {
+            self.auxiliary(Table::ExternalIds).prefetch(key, prefetch);
+            if !runs::is_unlinked(Table::ExternalIds, self.membership().protocol) {
+                self.auxiliary(Table::ExternalIds).prefetch_new(key, prefetch);
+            }
+        }
         let subject = match target {
             LabelTarget::User(user) => LabelSubject::User(user),
             LabelTarget::Wallet(wallet) => LabelSubject::Wallet(wallet),

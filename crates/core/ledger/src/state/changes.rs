@@ -8,6 +8,7 @@ use crate::state::table::{Change, Placement};
 use crate::state::undo::UndoLog;
 use crate::state::{BlockContext, State};
 use crate::work::{BLOCK_WEIGHT_MAX, BLOCK_WORK_MAX};
+use kanjo_proof::runs;
 use kanjo_proof::state::LeafUpdate;
 use kanjo_types::block::{SupplyChange, TokenAmount};
 use kanjo_types::record::{self, Record, WalletStateRecord};
@@ -109,6 +110,13 @@ impl State {
 
     fn place_auxiliary(&mut self, table: record::Table, row: AuxiliaryRow, placement: Placement) {
         let (height, new) = (Location::from(row.at).height, Self::derived_from(table, &row));
+        let protocol = self.committed().protocol(BlockContext { height, time_ms: self.time_ms });
+        let placement = match placement {
+            Placement::Latest if runs::is_unlinked(table, protocol) => {
+                Placement::Appended { next: runs::UNLINKED }
+            }
+            other => other,
+        };
         if let Record::Membership(membership) = &row.record {
             self.update_membership(membership);
         }
@@ -144,7 +152,7 @@ impl State {
         placement: Placement,
     ) {
         // The states of a snapshot cannot be searched until all of them are there.
-        let has_earlier = state.version > 1 && !matches!(placement, Placement::Restored { .. });
+        let has_earlier = state.version > 1 && !matches!(placement, Placement::Appended { .. });
         let earlier = has_earlier.then(|| self.states.get(&state.key())).flatten();
         let summary = earlier.map(|row| row.summary);
         let summary = summary.or_else(|| self.wallets.get(&state.wallet).map(WalletRow::summary));

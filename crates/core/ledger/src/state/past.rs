@@ -90,11 +90,8 @@ impl<R: Row> PastRows<R> {
     /// Returns the rows of a partition with keys from `first` to `last`, in key order.
     pub(super) fn range(&self, partition: u16, first: RowKey, last: RowKey) -> Vec<&R> {
         let keys = self.archive.current(|state| {
-            let table = (self.current)(state, self.table);
-            let floor = table.floor(partition, first);
-            let leaves = std::iter::successors(Some(floor), |leaf| table.successor(leaf));
-            let keys = leaves.filter(|it| it.location.is_some()).map(|it| it.leaf.key);
-            Vec::from_iter(keys.skip_while(|key| *key < first).take_while(|key| *key <= last))
+            let leaves = (self.current)(state, self.table).between(partition, first, last);
+            Vec::from_iter(leaves.map(|it| it.leaf.key))
         });
         keys.into_iter().filter_map(|key| self.get(key)).collect()
     }

@@ -1,26 +1,25 @@
 //! A table in 64 partitions, whose rows are in the state store behind a cache.
 //!
-//! Each partition keeps its rows by key, with their slots and the links of the state tree's leaves,
-//! and its keys by slot. A method that must read the store [unwinds](kanjo_cache::Storage::guard)
-//! if that fails.
+//! A method that must read the store [unwinds](kanjo_cache::Storage::guard) if that fails.
 //!
 //! # Invariants
 //! - A row never changes its slot. A new row takes the next one, starting at 1, or that of a row
 //!   which it retires. Slot 0 is the lower bound, which sorts below every key.
 //! - `changed` ends with the current content of every leaf that changed since it was last taken.
 
+mod partition;
+
+pub(crate) use partition::PartitionHead;
+
 use crate::state::past::PastRows;
-use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_cache::{Cache, Head, Kind, Link, OrderedMap, Pool, Prefetch, Space, Value, Visitor};
+use kanjo_cache::{OrderedMap, Pool, Prefetch, Value, Visitor};
 use kanjo_proof::state::{Leaf, LeafUpdate};
 use kanjo_types::Hash;
-use kanjo_types::invariant::{guaranteed, narrow};
+use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::{self, PARTITIONS, RowKey};
 use kanjo_types::stored::Location;
+use partition::{Occupant, Partition, Stored, next_key};
 use std::borrow::Cow;
-
-/// The number of slots whose keys are one entry of the store.
-const PAGE_SLOTS: u32 = 16;
 
 /// A row that can be stored in a [`Table`].
 pub trait Row: Value {
@@ -61,128 +60,6 @@ pub struct PlacedLeaf {
     pub location: Option<Location>,
 }
 
-#[derive(Clone, BorshSerialize, BorshDeserialize)]
-struct Stored<R> {
-    slot: u32,
-    row: R,
-}
-
-impl<R: Row> Value for Stored<R> {
-    fn heap_bytes(&self) -> usize {
-        self.row.heap_bytes()
-    }
-
-    fn touch(&self) -> u8 {
-        self.slot as u8 ^ self.row.touch()
-    }
-}
-
-/// What a slot holds. Retirement looks at many slots, and reads a row only if it can retire it.
-#[derive(Clone, Copy, BorshSerialize, BorshDeserialize)]
-struct Occupant {
-    key: RowKey,
-    finished_ms: Option<u64>,
-}
-
-impl Occupant {
-    fn of<R: Row>(row: &R) -> Self {
-        Self { key: R::row_key(&row.key()), finished_ms: row.finished_ms() }
-    }
-}
-
-#[derive(Clone, BorshSerialize, BorshDeserialize)]
-struct Page(Vec<Occupant>);
-
-impl Value for Page {
-    fn heap_bytes(&self) -> usize {
-        PAGE_SLOTS as usize * size_of::<Occupant>()
-    }
-}
-
-/// Returns the key of the page that has `slot`, and the slot's position there.
-fn page_of(slot: u32) -> ([u8; 4], usize) {
-    (((slot - 1) / PAGE_SLOTS).to_be_bytes(), ((slot - 1) % PAGE_SLOTS) as usize)
-}
-
-/// What must be known of a partition to open it.
-#[derive(Debug, Clone, Copy, BorshSerialize, BorshDeserialize)]
-pub(crate) struct PartitionHead {
-    rows: Head<32>,
-    first_finished_ms: Option<u64>,
-}
-
-struct Partition<R: Row> {
-    table: record::Table,
-    number: u16,
-    rows: OrderedMap<32, Stored<R>>,
-    slots: Cache<4, Page>,
-    /// No row was finished before this time.
-    first_finished_ms: Option<u64>,
-}
-
-fn next_key(next: Option<&[u8; 32]>) -> RowKey {
-    next.map_or(RowKey::MAX, |next| RowKey(Hash(*next)))
-}
-
-impl<R: Row> Partition<R> {
-    fn len(&self) -> u32 {
-        narrow(self.rows.head().len, "slots have 32 bits")
-    }
-
-    /// Returns the leaf of a row, or the bound leaf.
-    fn place(&self, link: Option<Link<'_, 32, Stored<R>>>) -> PlacedLeaf {
-        let slot = |slot| Slot { partition: self.number, slot };
-        let Some(Link { key, next, value }) = link else {
-            let leaf = Leaf::bound(next_key(self.rows.head().first.as_ref()));
-            return PlacedLeaf { slot: slot(0), leaf, location: None };
-        };
-        let leaf = Leaf { key: RowKey(Hash(*key)), next: next_key(next), row: value.row.hash() };
-        PlacedLeaf { slot: slot(value.slot), leaf, location: Some(value.row.location()) }
-    }
-
-    /// Returns the current leaf of the row with `key`, or the bound leaf.
-    fn update_of(&self, key: Option<[u8; 32]>) -> LeafUpdate {
-        let PlacedLeaf { slot, leaf, .. } = self.place(key.map(|key| self.rows.existing(&key)));
-        LeafUpdate { table: self.table, partition: self.number, slot: slot.slot, leaf }
-    }
-
-    fn occupant(&self, slot: u32) -> Option<&Occupant> {
-        let (page, position) = (1..=self.len()).contains(&slot).then(|| page_of(slot))?;
-        self.slots.existing(&page).0.get(position)
-    }
-
-    /// Records what a slot holds, which is an existing one or the next.
-    fn occupy(&mut self, slot: u32, occupant: Occupant, is_new: bool) {
-        let (page, position) = page_of(slot);
-        self.first_finished_ms =
-            self.first_finished_ms.into_iter().chain(occupant.finished_ms).min();
-        if is_new && position == 0 {
-            return self.slots.set(&page, Some(Page(vec![occupant])));
-        }
-        // A rollback leaves the occupants that it removed at the end of the page.
-        self.slots.update(&page, |Page(page)| match page.get_mut(position) {
-            Some(old) => *old = occupant,
-            None => page.push(occupant),
-        });
-    }
-
-    /// Adds a row with a new key in `slot`.
-    fn link(&mut self, slot: u32, row: R, changed: &mut Vec<LeafUpdate>) {
-        let occupant = Occupant::of(&row);
-        let key = occupant.key.0.0;
-        let before = self.rows.insert(key, Stored { slot, row });
-        assert!(before != Some(key), "a new row has a new key");
-        changed.extend([self.update_of(before), self.update_of(Some(key))]);
-    }
-
-    /// Removes the row with `key`, which must exist.
-    fn unlink(&mut self, key: RowKey, changed: &mut Vec<LeafUpdate>) -> Stored<R> {
-        let (stored, before) = guaranteed(self.rows.remove(&key.0.0), "the row exists");
-        changed.push(self.update_of(before));
-        stored
-    }
-}
-
 /// How a version is added to its table.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Placement {
@@ -190,9 +67,9 @@ pub(crate) enum Placement {
     Latest,
     /// Like `Latest`, but a new row takes the slot of the row with this key.
     Retiring(RowKey),
-    /// It takes the next slot, and the given key follows it. Nothing is searched, because the rows
-    /// of a snapshot are not completely linked until the last is added.
-    Restored { next: RowKey },
+    /// It takes the next slot, and its leaf names the given key. Nothing is searched, because the
+    /// row is unlinked, or is one of a snapshot, whose links are incomplete until the last is added.
+    Appended { next: RowKey },
 }
 
 /// One change of a table, with what is needed to undo it.
@@ -267,24 +144,15 @@ impl<R: Row> Table<R> {
         head: PartitionHead,
     ) -> (&mut Partition<R>, &mut Vec<LeafUpdate>) {
         let Self { table, pool, partitions, changed, .. } = self;
-        let space = |kind| Space::new(kind, *table as u8, number);
         let place = guaranteed(partitions.get_mut(usize::from(number)), "a partition has six bits");
-        let partition = place.get_or_insert_with(|| {
-            let rows = OrderedMap::new(pool, space(Kind::Rows), head.rows);
-            Box::new(Partition {
-                table: *table,
-                number,
-                rows: if *table == record::Table::ExternalIds { rows.transient() } else { rows },
-                slots: Cache::new(pool, space(Kind::Slots), Some(u64::MAX)),
-                first_finished_ms: head.first_finished_ms,
-            })
-        });
+        let open = || Box::new(Partition::open(pool, *table, number, head));
+        let partition = place.get_or_insert_with(open);
         (partition, changed)
     }
 
     #[inline]
     fn partition_of(&mut self, key: RowKey) -> (&mut Partition<R>, &mut Vec<LeafUpdate>) {
-        self.open(key.partition(), PartitionHead { rows: Head::default(), first_finished_ms: None })
+        self.open(key.partition(), PartitionHead::default())
     }
 
     /// Returns the row with `key`.
@@ -297,7 +165,7 @@ impl<R: Row> Table<R> {
     #[inline]
     pub(super) fn row(&self, key: RowKey) -> Option<&R> {
         match self.partition(key.partition()) {
-            Some(partition) => Some(&partition.rows.get(&key.0.0)?.value.row),
+            Some(partition) => Some(&partition.get(key)?.row),
             None => self.past.as_ref()?.get(key),
         }
     }
@@ -305,7 +173,7 @@ impl<R: Row> Table<R> {
     /// Returns the slot of the row with `key` within its partition.
     pub(super) fn slot_of(&self, key: &R::Key) -> Option<u32> {
         let key = R::row_key(key);
-        Some(self.partition(key.partition())?.rows.get(&key.0.0)?.value.slot)
+        Some(self.partition(key.partition())?.get(key)?.slot)
     }
 
     /// Returns whether a row has `key`.
@@ -319,24 +187,18 @@ impl<R: Row> Table<R> {
     #[inline]
     pub(crate) fn prefetch(&self, key: &R::Key, prefetch: &mut Prefetch) -> Option<Option<&R>> {
         let key = R::row_key(key);
-        let Some(partition) = self.partition(key.partition()) else { return Some(None) };
-        Some(partition.rows.prefetch(&key.0.0, prefetch)?.map(|stored| &stored.row))
+        self.partition(key.partition()).map_or(Some(None), |it| it.prefetch(key, prefetch))
     }
 
-    /// Names to a prefetch what adding a row with `key` will read.
+    /// Names to a prefetch what linking a row with `key` will read.
     pub(crate) fn prefetch_new(&self, key: &R::Key, prefetch: &mut Prefetch) {
         let key = R::row_key(key);
-        if let Some(partition) = self.partition(key.partition()) {
-            partition.rows.prefetch_new(&key.0.0, prefetch);
-            if let (page, 1..) = page_of(partition.len() + 1) {
-                partition.slots.prefetch(&page, 0, prefetch);
-            }
-        }
+        self.partition(key.partition()).inspect(|it| it.prefetch_new(key, prefetch));
     }
 
     /// Loads a few dozen rows into the CPU cache; see [`Cache::warm`].
     pub(crate) fn warm(&self, keys: impl Iterator<Item = R::Key>) {
-        let place = |key: RowKey| Some((&self.partition(key.partition())?.rows, key.0.0));
+        let place = |key: RowKey| Some((&self.partition(key.partition())?.linked, key.0.0));
         OrderedMap::warm(keys.filter_map(|key| place(R::row_key(&key))));
     }
 
@@ -344,7 +206,7 @@ impl<R: Row> Table<R> {
     #[must_use]
     pub fn at(&self, slot: Slot) -> Option<&R> {
         let partition = self.partition(slot.partition)?;
-        Some(&partition.rows.existing(&partition.occupant(slot.slot)?.key.0.0).value.row)
+        Some(&partition.existing(partition.occupant(slot.slot)?.key).row)
     }
 
     /// Returns the row at `slot` if it was finished before ledger time `before_ms`.
@@ -372,64 +234,55 @@ impl<R: Row> Table<R> {
     ) -> impl Iterator<Item = &'a R> + use<'a, R> {
         let (first, last) = (R::row_key(first), R::row_key(last));
         let partition = self.partition(first.partition()).into_iter();
-        let own = partition.flat_map(move |it| it.rows.range(&first.0.0, last.0.0));
-        own.map(|it| &it.value.row).chain(self.past_range(first.partition(), first, last))
+        let own = partition.flat_map(move |it| it.range(first, last));
+        own.chain(self.past_range(first.partition(), first, last))
     }
 
     /// Returns the heights at which the rows with keys from `first` to `last` were written, across
     /// the partitions. The rows stay in memory like [`Table::rows`].
     pub(crate) fn heights(&self, first: RowKey, last: RowKey) -> impl Iterator<Item = u64> {
         let partitions = (first.partition()..=last.partition()).filter_map(|it| self.partition(it));
-        let rows = partitions.flat_map(move |it| it.rows.range(&first.0.0, last.0.0));
-        rows.map(|it| it.value.row.location().height)
+        partitions.flat_map(move |it| it.range(first, last)).map(|row| row.location().height)
     }
 
     /// Returns the rows from `first` on in key order, across the partitions. It reads the store
     /// sequentially and does not fill the cache.
     pub fn scan(&self, first: RowKey) -> impl Iterator<Item = Cow<'_, R>> {
         let partitions = self.partitions.iter().skip(first.partition().into()).flatten();
-        partitions.flat_map(move |it| it.rows.scan(&first.0.0)).map(|stored| match stored {
-            Cow::Borrowed(stored) => Cow::Borrowed(&stored.row),
-            Cow::Owned(stored) => Cow::Owned(stored.row),
-        })
+        partitions.flat_map(move |it| it.scan(first))
     }
 
     /// Adds a version.
     pub(crate) fn put(&mut self, row: R, placement: Placement) -> Change<R> {
         let (occupant, hash) = (Occupant::of(&row), row.hash());
-        let (key, (partition, changed)) = (occupant.key, self.partition_of(occupant.key));
+        let (table, key) = (self.table, occupant.key);
+        let (partition, changed) = self.partition_of(key);
         let end = partition.len() + 1;
-        if let Placement::Restored { next } = placement {
-            let next = (next != RowKey::MAX).then_some(next.0.0);
-            partition.rows.restore(key.0.0, next, Stored { slot: end, row });
-            changed.push(partition.update_of(Some(key.0.0)));
-            if partition.rows.head().first == Some(key.0.0) {
-                changed.push(partition.update_of(None));
-            }
+        if let Placement::Appended { next } = placement {
+            partition.append(row, next, changed);
         } else {
             let mut row = Some(row);
             let mut take = || guaranteed(row.take(), "a version is placed once");
             let replace = |it: &mut Stored<R>| (it.slot, std::mem::replace(&mut it.row, take()));
-            if let Some(((slot, old), next)) = partition.rows.update(&key.0.0, replace) {
+            if let Some(((slot, old), next)) = partition.linked.update(&key.0.0, replace) {
                 if old.finished_ms() != occupant.finished_ms {
                     partition.occupy(slot, occupant, false);
                 }
-                let (table, leaf) =
-                    (partition.table, Leaf { key, next: next_key(next.as_ref()), row: hash });
+                let leaf = Leaf { key, next: next_key(next.as_ref()), row: hash };
                 changed.push(LeafUpdate { table, partition: partition.number, slot, leaf });
                 return Change::Replaced(old);
             }
             // If a damaged block names the wrong row, recovery reports the wrong state root.
             if let Placement::Retiring(retired) = placement
                 && retired.partition() == partition.number
-                && partition.rows.get(&retired.0.0).is_some()
+                && partition.get(retired).is_some()
             {
-                let Stored { slot, row: old } = partition.unlink(retired, changed);
-                partition.link(slot, take(), changed);
+                let Stored { slot, row: old } = partition.remove(retired, changed);
+                partition.link(key, Stored { slot, row: take() }, changed);
                 partition.occupy(slot, occupant, false);
                 return Change::Retired(key, old);
             }
-            partition.link(end, take(), changed);
+            partition.link(key, Stored { slot: end, row: take() }, changed);
         }
         partition.occupy(end, occupant, true);
         self.count += 1;
@@ -444,7 +297,7 @@ impl<R: Row> Table<R> {
             Change::Added(key) => {
                 self.count -= 1;
                 let (partition, changed) = self.partition_of(key);
-                let Stored { slot, row } = partition.unlink(key, changed);
+                let Stored { slot, row } = partition.remove(key, changed);
                 assert_eq!(slot, partition.len() + 1, "rows are removed in reverse order");
                 return row;
             }
@@ -468,10 +321,13 @@ impl<R: Row> Table<R> {
     }
 }
 
+/// Some leaves in key order.
+pub type PlacedLeaves<'a> = Box<dyn Iterator<Item = PlacedLeaf> + 'a>;
+
 /// The leaves of a table, whatever the type of its rows.
 pub trait Leaves {
-    /// Returns the leaf with the greatest key at or below `key` in a partition, which may be the
-    /// bound leaf.
+    /// Returns the linked leaf with the greatest key at or below `key` in a partition, which may be
+    /// the bound leaf.
     fn floor(&self, partition: u16, key: RowKey) -> PlacedLeaf;
 
     /// Returns the leaf of a slot.
@@ -481,29 +337,36 @@ pub trait Leaves {
     fn rows_in(&self, partition: u16) -> u32;
 
     /// Returns the leaf of the row with `key`.
-    fn find(&self, key: RowKey) -> Option<PlacedLeaf> {
-        Some(self.floor(key.partition(), key)).filter(|it| it.slot.slot > 0 && it.leaf.key == key)
-    }
+    fn find(&self, key: RowKey) -> Option<PlacedLeaf>;
 
-    /// Returns the leaf that follows `leaf` in key order.
-    fn successor(&self, leaf: &PlacedLeaf) -> Option<PlacedLeaf> {
-        (leaf.leaf.next != RowKey::MAX).then(|| self.floor(leaf.slot.partition, leaf.leaf.next))
-    }
+    /// Returns the leaves of the rows from `first` to `last` in a partition, in key order.
+    fn between(&self, partition: u16, first: RowKey, last: RowKey) -> PlacedLeaves<'_>;
 }
 
 impl<R: Row> Leaves for Table<R> {
     fn floor(&self, partition: u16, key: RowKey) -> PlacedLeaf {
         let (slot, leaf) = (Slot { partition, slot: 0 }, Leaf::bound(RowKey::MAX));
-        let floor = |it: &Partition<R>| it.place(it.rows.floor(&key.0.0));
+        let floor = |it: &Partition<R>| it.linked_leaf(it.linked.floor(&key.0.0));
         self.partition(partition).map_or(PlacedLeaf { slot, leaf, location: None }, floor)
     }
 
     fn leaf(&self, Slot { partition, slot }: Slot) -> Option<PlacedLeaf> {
-        let Some(rows) = self.partition(partition) else {
-            return (slot == 0).then(|| self.floor(partition, RowKey::MIN));
-        };
-        let key = if slot == 0 { None } else { Some(rows.occupant(slot)?.key) };
-        Some(rows.place(key.map(|key| rows.rows.existing(&key.0.0))))
+        if slot == 0 {
+            return Some(self.floor(partition, RowKey::MIN));
+        }
+        let partition = self.partition(partition)?;
+        Some(partition.leaf(partition.occupant(slot)?.key))
+    }
+
+    fn find(&self, key: RowKey) -> Option<PlacedLeaf> {
+        let partition = self.partition(key.partition())?;
+        partition.get(key).map(|_| partition.leaf(key))
+    }
+
+    fn between(&self, partition: u16, first: RowKey, last: RowKey) -> PlacedLeaves<'_> {
+        Box::new(self.partition(partition).into_iter().flat_map(move |partition| {
+            partition.range(first, last).map(|row| partition.leaf(R::row_key(&row.key())))
+        }))
     }
 
     fn rows_in(&self, partition: u16) -> u32 {
@@ -538,18 +401,11 @@ impl<R: Row> Managed for Table<R> {
     }
 
     fn shards(&mut self, visit: &mut Visitor<'_>) {
-        for partition in self.partitions.iter_mut().flatten() {
-            visit(&mut partition.rows);
-            visit(&mut partition.slots);
-        }
+        self.partitions.iter_mut().flatten().for_each(|partition| partition.shards(visit));
     }
 
     fn heads(&self) -> Vec<(u16, PartitionHead)> {
-        let head = |it: &Partition<R>| PartitionHead {
-            rows: *it.rows.head(),
-            first_finished_ms: it.first_finished_ms,
-        };
-        self.partitions.iter().flatten().map(|it| (it.number, head(it))).collect()
+        self.partitions.iter().flatten().map(|it| (it.number, it.head())).collect()
     }
 
     fn open_partitions(&mut self, heads: Vec<(u16, PartitionHead)>) {

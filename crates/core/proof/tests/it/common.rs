@@ -3,6 +3,7 @@
 
 use kanjo_proof::proof::*;
 use kanjo_proof::ranges::{ProvenRange, RangesProof};
+use kanjo_proof::runs::{self, UNLINKED};
 use kanjo_proof::{
     AppendTree, Leaf, LeafUpdate, SignedHeader, StatePath, StateTree, Subtrees as _, merkle,
 };
@@ -355,6 +356,10 @@ impl Ledger {
                 *held = record;
                 leaves[*slot as usize].row = row;
                 *slot
+            } else if runs::is_unlinked(table, self.membership.protocol) {
+                leaves.push(Leaf { key, next: UNLINKED, row });
+                self.rows.insert((table, key), (leaves.len() as u32 - 1, record));
+                leaves.len() as u32 - 1
             } else {
                 let below = (0..leaves.len()).filter(|slot| leaves[*slot].key < key);
                 let low = below.max_by_key(|slot| leaves[*slot].key).expect("the bound leaf");
@@ -387,15 +392,20 @@ impl Ledger {
 
     /// Returns the leaf with the largest key below `key`.
     pub fn low(&self, table: Table, key: RowKey) -> ProvenLeaf {
+        self.below(table, key, key)
+    }
+
+    /// Returns the lower bound of a range.
+    pub fn below(&self, table: Table, key: RowKey, to: RowKey) -> ProvenLeaf {
         let bound = vec![Leaf::bound(RowKey::MAX)];
         let leaves = self.leaves.get(&(table, key.partition())).unwrap_or(&bound);
         let (slot, leaf) = leaves
             .iter()
             .enumerate()
-            .filter(|(_, leaf)| leaf.key < key)
+            .filter(|(_, leaf)| leaf.key < key && leaf.next != UNLINKED)
             .max_by_key(|(_, leaf)| leaf.key)
             .expect("the bound leaf");
-        let path = self.path(table, key.partition(), slot as u32);
+        let path = self.tree.path_below(table, slot as u32, &(key..=to)).expect("a slot");
         ProvenLeaf { leaf: leaf.blind(), path }
     }
 
@@ -413,7 +423,7 @@ impl Ledger {
     }
 
     pub fn range(&self, table: Table, from: RowKey, to: RowKey) -> Proof {
-        let (low, rows) = (self.low(table, from), self.between(table, from, to));
+        let (low, rows) = (self.below(table, from, to), self.between(table, from, to));
         Proof::Range(RangeProof { at: self.at(), table, from, to, low, rows })
     }
 
@@ -423,7 +433,7 @@ impl Ledger {
             from: *from,
             to: *to,
             filter: None,
-            low: self.low(*table, *from),
+            low: self.below(*table, *from, *to),
             rows: self.between(*table, *from, *to),
         };
         Proof::Ranges(RangesProof { at: self.at(), ranges: lists.iter().map(range).collect() })

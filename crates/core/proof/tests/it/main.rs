@@ -9,5 +9,6 @@ mod display;
 mod proofs;
 mod ranges;
 mod reversals;
+mod runs;
 mod state;
 mod vectors;

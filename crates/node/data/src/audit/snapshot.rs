@@ -24,7 +24,7 @@ impl Auditor {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<SnapshotReport, SnapshotError> {
         let (manifest, total) = (&snapshot.manifest, snapshot.manifest.chunks());
-        let (light_client, mut chunks) = manifest.verify(genesis)?;
+        let (light_client, chunks) = manifest.verify(genesis)?;
         for done in 0..total {
             chunks.verify(done, &snapshot.chunk(done)?)?;
             let phase = "snapshot";

@@ -121,15 +121,8 @@ fn resolve_range(ledger: &Ledger, of: KeyRange, left: &mut usize) -> (PlacedLeaf
         true => leaves.floor(from.partition(), before),
         false => bound_of(leaves, from.partition()),
     };
-    let (mut rows, mut last) = (Vec::new(), low);
-    while *left > 0
-        && last.leaf.next <= to
-        && let Some(row) = leaves.successor(&last)
-    {
-        *left -= 1;
-        last = row;
-        rows.push(row);
-    }
+    let rows: Vec<_> = leaves.between(from.partition(), from, to).take(*left).collect();
+    *left -= rows.len();
     (low, rows)
 }
 
@@ -142,7 +135,10 @@ impl ProofQuery {
     /// Finds the leaves that the proof needs in the current rows.
     pub fn resolve(self, ledger: &Ledger) -> ResolvedQuery {
         use record::Table as T;
-        let floor = |table, key: RowKey| ledger.leaves_of(table).floor(key.partition(), key);
+        let floor = |table, key: RowKey| {
+            let leaves = ledger.leaves_of(table);
+            leaves.find(key).unwrap_or_else(|| leaves.floor(key.partition(), key))
+        };
         let (mut low, mut states, mut action, mut lists) = (None, Vec::new(), None, Vec::new());
         let (table, key) = match self.target {
             ProofTarget::User(id) => (T::Users, RowKey::user(id)),
@@ -193,6 +189,10 @@ impl ResolvedQuery {
             let path = trees.path(table, resolved.slot.partition, resolved.slot.slot)?;
             Some(LeafWithPath { leaf: resolved.leaf, path, location: resolved.location })
         };
+        let prove_below = |table, low: PlacedLeaf, keys| {
+            let path = trees.path_below(table, low.slot.slot, &keys)?;
+            Some(LeafWithPath { leaf: low.leaf, path, location: low.location })
+        };
         let state = |resolved| prove(record::Table::WalletStates, resolved);
         let low = match self.low {
             Some(low) => Some(state(low)?),
@@ -203,16 +203,22 @@ impl ResolvedQuery {
             None => None,
         };
         let mut lists = Vec::with_capacity(self.lists.len());
+        let is_cut = self.lists.iter().map(|(.., rows)| rows.len()).sum::<usize>() > STATES_MAX;
         for (of, low, rows) in self.lists {
+            // Nothing bounds the keys of a range that was cut, and its proof is never sent.
+            let low = prove_below(of.table, low, of.from..=if is_cut { of.from } else { of.to })?;
             let rows = rows.into_iter().map(|row| prove(of.table, row));
             let rows = rows.collect::<Option<Vec<_>>>()?;
-            lists.push(RangeLeaves { range: of, low: prove(of.table, low)?, rows });
+            lists.push(RangeLeaves { range: of, low, rows });
         }
         let answer = ProofAnswer {
             at: at.clone(),
             table: self.table,
             key: self.key,
-            floor: prove(self.table, self.floor)?,
+            floor: match self.floor.leaf.key == self.key {
+                true => prove(self.table, self.floor)?,
+                false => prove_below(self.table, self.floor, self.key..=self.key)?,
+            },
             low,
             states: self.states.into_iter().map(state).collect::<Option<Vec<_>>>()?,
             action,

@@ -38,7 +38,7 @@ pub(super) fn files(dir: &Path, disk: impl Disk + 'static, genesis: &Genesis) ->
 
 pub(super) fn store(backup: &Backup, genesis: &Genesis, snapshot: &Snapshot) -> Result<(), Error> {
     let Snapshot { manifest, .. } = snapshot;
-    let (_, mut verifier) = manifest.verify(genesis)?;
+    let (_, verifier) = manifest.verify(genesis)?;
     let chunks = (0..manifest.chunks()).map(|number| {
         let chunk = snapshot.chunk(number)?;
         verifier.verify(number, &chunk)?;
@@ -61,7 +61,7 @@ pub(super) fn fetch(
     files: &SnapshotFiles,
 ) -> Result<Snapshot, Error> {
     let manifest = Manifest::decode(&backup.read_base(height, None)?)?;
-    let (_, mut verifier) = manifest.verify(genesis)?;
+    let (_, verifier) = manifest.verify(genesis)?;
     files.import(&manifest, &mut |number| {
         let chunk = backup.read_base(height, Some(number))?;
         verifier.verify(number, &chunk)?;

@@ -176,7 +176,7 @@ fn a_trial_balance_takes_several_passes_if_the_changed_wallets_do_not_fit() {
 
 #[test]
 fn a_kill_between_any_two_parts_of_a_flush_loses_nothing() {
-    const PARTS: [&str; 4] = ["ids", "keys", "slots", "digests"];
+    const PARTS: [&str; 5] = ["ids", "keys", "external-ids", "slots", "digests"];
     let (ledger, clock) = (TestLedger::new(5), ManualClock::at(NOON));
     let start = |config| kanjo_node::start_with(config, Arc::new(RealDisk), clock.clone()).unwrap();
     let (transactions, paths) = mixed_load(&ledger);

@@ -119,7 +119,7 @@ fn names(dir: &Path) -> Vec<PathBuf> {
 
 fn directory_of(files: &Files) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    for part in ["", "ids", "keys", "slots", "digests"] {
+    for part in ["", "ids", "keys", "external-ids", "slots", "digests"] {
         fs::create_dir_all(dir.path().join(part).join("tree/tables")).unwrap();
     }
     files.iter().for_each(|(path, bytes)| fs::write(dir.path().join(path), bytes).unwrap());

@@ -74,7 +74,8 @@ def check(proof: t.Proof, client: LightClient) -> tuple[VerifiedHeader, Fact]:
             require(
                 leaf.key < proof.key < leaf.next, "not_between", "the leaf does not span the key"
             )
-            rows.check_leaf(header, (proof.table, proof.key), leaf, proof.low.path)
+            unlinked = rows.check_low(header, (proof.table, proof.key), proof.key, proof.low)
+            require(not unlinked, "not_between", "a row has the key")
         case t.RangeProof():
             rows.check_range(header, proof)
         case t.RangesProof():

@@ -78,16 +78,28 @@ def blind(row: t.Hash) -> t.Hash:
     return blake3(bytes.fromhex(row) + bytes(32), key=_ROW_KEY).hexdigest()
 
 
+def state_node(left: t.Hash, right: t.Hash) -> t.Hash:
+    return blake3(bytes.fromhex(left + right), key=_NODE_KEY).hexdigest()
+
+
+def split_path(path: t.StatePath) -> tuple[Sequence[t.Hash], Sequence[t.Hash]]:
+    """Returns the siblings in the tree, and what follows them about sorted runs."""
+    depth = (path.leaves - 1).bit_length() if path.table == "external_ids" else len(path.siblings)
+    return path.siblings[:depth], path.siblings[depth:]
+
+
 def state_root(leaf: t.BlindedLeaf, path: t.StatePath) -> t.Hash | None:
     """Returns the state root to which a path leads, or `None` if it does not fit its tree."""
-    if not path.slot < path.leaves <= 2**32 or len(path.siblings) != (path.leaves - 1).bit_length():
+    siblings, runs = split_path(path)
+    is_shaped = len(siblings) == (path.leaves - 1).bit_length() and len(runs) <= 1
+    if not path.slot < path.leaves <= 2**32 or not is_shaped:
         return None
     tree = to_bytes(path.table, "Table") + to_bytes(path.partition, "u16")
     content = bytes.fromhex(leaf.key + leaf.next + leaf.blinded_row) + tree + bytes(29)
-    node = blake3(content, key=_LEAF_KEY).digest()
-    for level, sibling in enumerate(map(bytes.fromhex, path.siblings)):
-        pair = sibling + node if path.slot >> level & 1 else node + sibling
-        node = blake3(pair, key=_NODE_KEY).digest()
-    partition = digest("kanjo/part/1", tree, to_bytes(path.leaves, "u64"), node).hex()
+    node = blake3(content, key=_LEAF_KEY).hexdigest()
+    for level, sibling in enumerate(siblings):
+        node = state_node(sibling, node) if path.slot >> level & 1 else state_node(node, sibling)
+    tag, roots = f"kanjo/part/{1 + len(runs)}", map(bytes.fromhex, (node, *runs))
+    partition = digest(tag, tree, to_bytes(path.leaves, "u64"), *roots).hex()
     top = root_from_path(partition, _PARTITIONS * tree[0] + path.partition, _TREES, path.partitions)
     return top and digest("kanjo/state/1", bytes.fromhex(top)).hex()

@@ -8,6 +8,7 @@ from ..codec import _SCHEMA, to_bytes
 from ..errors import ProofError
 from ..ids import digest
 from ._merkle import blind, partition_of, require, root_from_path, state_root
+from ._runs import open_runs
 
 ZERO = "0" * 64
 Row = tuple[t.Table, t.RowKey]
@@ -145,20 +146,32 @@ def check_row(header: t.Header, proven: t.ProvenRow) -> Row:
     return row
 
 
+def check_low(header: t.Header, first: Row, last: t.RowKey, low: t.ProvenLeaf) -> list[t.RowKey]:
+    """Verifies the lower bound of a range, and returns the keys of its unlinked rows."""
+    path, unlinked = open_runs(low.path, first[1], last)
+    check_leaf(header, first, low.leaf, path)
+    return unlinked
+
+
 def check_range(header: t.Header, proven: t.RangeProof | t.ProvenRange) -> None:
     """Verifies that the rows are all those of the range."""
     first, last, low = proven.from_, proven.to, proven.low
     is_valid = ZERO < first <= last and partition_of(first) == partition_of(last)
     require(is_valid, "invalid_range", "a range must be ascending and within one partition")
     require(low.leaf.key < first, "low_not_below", "the lower bound is not below the range")
-    check_leaf(header, (proven.table, first), low.leaf, low.path)
-    following = low.leaf.next
+    unlinked = check_low(header, (proven.table, first), last, low)[::-1]
+    linked = low.leaf.next
     for row in proven.rows:
         table, key = check_row(header, row)
+        following = min([linked, *unlinked[-1:]])
         require(table == proven.table, "wrong_record", f"expected a row of {proven.table}")
         require(key == following, "broken_list", f"the row {following} is missing")
         require(first <= key <= last, "outside_range", f"the row {key} is outside the range")
-        following = row.next
+        if key == linked:
+            linked = row.next
+        else:
+            unlinked.pop()
+    following = min([linked, *unlinked[-1:]])
     require(following > last, "truncated_range", f"the row {following} is missing")
 
 

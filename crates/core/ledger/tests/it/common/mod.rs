@@ -550,7 +550,8 @@ impl Chain {
         assert_eq!(self.ledger.membership(), self.redone.membership(), "membership");
         self.redone.flush(self.height());
         // The redone ledger's trees are not updated, and its head also counts empty blocks.
-        let skipped = [Kind::Groups, Kind::TreesHead, Kind::LedgerHead].map(|kind| kind as u8);
+        let skipped =
+            [Kind::Groups, Kind::Runs, Kind::TreesHead, Kind::LedgerHead].map(|it| it as u8);
         let [redone, uncached] = [&self.redone, &self.uncached].map(|it| {
             Vec::from_iter(it.store.entries().into_iter().filter(|it| !skipped.contains(&it.0[0])))
         });

@@ -3,6 +3,7 @@
 
 mod chains;
 mod forged;
+mod runs;
 mod statements;
 
 use crate::common::{Ledger, proofs, sample};
@@ -89,6 +90,7 @@ fn generate() -> String {
     chains::add(&mut all);
     statements::add(&mut all);
     carried(&mut all);
+    runs::add(&mut all);
     let geneses = all.geneses.iter().map(|(chain, it)| format!("{}:{}", json!(chain), json!(it)));
     let vectors = all.vectors.iter().map(Value::to_string);
     let (geneses, vectors): (Vec<_>, Vec<_>) = (geneses.collect(), vectors.collect());

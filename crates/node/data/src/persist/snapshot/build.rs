@@ -17,14 +17,14 @@ use super::{
 use crate::persist::blocks::{BlockReader, HistoryError};
 use kanjo_consensus::entry::Content;
 use kanjo_ledger::block::membership_proof;
-use kanjo_proof::merkle;
 use kanjo_proof::state::StateTree;
+use kanjo_proof::{merkle, runs};
 use kanjo_store::log::BlockLog;
 use kanjo_store::state::TemporaryStore;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::record::{PARTITIONS, RowKey, TransactionRecord};
 use kanjo_types::stored::Row;
-use kanjo_types::{Genesis, Hash, Record, Table, codec};
+use kanjo_types::{Genesis, Hash, Membership, Record, Table, codec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -43,9 +43,9 @@ const SNAPSHOT_AGE_MS_MAX: u64 = 28 * 86_400_000;
 /// Interval at which a long build reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What one transaction, or the genesis, wrote to one tree: each record with the key of the row
-/// that it retired. A shared transaction's own record is left out.
-type Change = (Option<TransactionRecord>, Vec<(Record, Option<RowKey>)>);
+/// What one transaction, or the genesis, wrote to one tree under a protocol version: each record
+/// with the key of the row that it retired. A shared transaction's own record is left out.
+type Change = (Option<TransactionRecord>, u8, Vec<(Record, Option<RowKey>)>);
 
 /// The state tree of one table in one partition. They sort by partition, as in a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -231,13 +231,16 @@ impl Compaction<'_> {
         }
         let path = changes_path(dir, tree.partition.into());
         let mut file = BufReader::new(File::open(&path).map_err(io_error(&path))?);
-        while let Some((by, records)) =
+        while let Some((by, protocol, records)) =
             read_change(&mut file, tree.table).map_err(io_error(&path))?
         {
             self.check_running()?;
             self.files.check_space(0)?;
             for (record, retired) in records {
-                rows.put(record, retired, by.as_ref());
+                match runs::is_unlinked(tree.table, protocol) {
+                    true => rows.append(record, by.as_ref()),
+                    false => rows.put(record, retired, by.as_ref()),
+                }
             }
         }
         Ok(rows)
@@ -253,7 +256,9 @@ impl Compaction<'_> {
     ) -> Result<Trees, SnapshotError> {
         let create = |at| File::create(changes_path(dir, at)).map(BufWriter::new);
         let files: io::Result<Vec<_>> = (0..PARTITIONS).map(create).collect();
-        let mut changes = Changes { files: files.map_err(io_error(dir))?, trees: Trees::new() };
+        let (files, protocol) =
+            (files.map_err(io_error(dir))?, Membership::from_genesis(self.genesis).protocol);
+        let mut changes = Changes { files, trees: Trees::new(), protocol };
         let mut window = None;
         if !self.blocks.is_clustered() {
             let Self { files, genesis, blocks, previous, .. } = *self;
@@ -265,6 +270,7 @@ impl Compaction<'_> {
             self.files.check_space(0)?;
             let block = self.blocks.read(height)?;
             manifest.transactions += u64::from(block.header.transactions);
+            manifest.memberships.last().inspect(|it| changes.protocol = it.membership.protocol);
             manifest.memberships.extend(membership_proof(&block));
             if block.entries.is_empty() && self.blocks.is_clustered() {
                 let entry = self.blocks.entry(height)?;
@@ -303,6 +309,8 @@ fn chunks_of(snapshot: &Snapshot, tree: TreeId) -> impl Iterator<Item = (u64, &C
 struct Changes {
     files: Vec<BufWriter<File>>,
     trees: Trees,
+    /// The protocol version of the current block.
+    protocol: u8,
 }
 
 impl Changes {
@@ -318,7 +326,7 @@ impl Changes {
             self.trees.insert(TreeId { partition, table });
             let file = self.files.get_mut(usize::from(partition));
             let file = guaranteed(file, "a partition has six bits");
-            let bytes = codec::to_bytes(&(transaction, records));
+            let bytes = codec::to_bytes(&(transaction, self.protocol, records));
             file.write_all(&[table as u8])?;
             file.write_all(&(bytes.len() as u64).to_le_bytes())?;
             file.write_all(&bytes)?;

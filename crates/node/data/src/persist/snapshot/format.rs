@@ -298,8 +298,7 @@ impl Manifest {
         )?;
         let is_sorted = self.shared.is_sorted_by(|a, b| a.hash < b.hash);
         ensure(is_sorted, "its shared transactions are not in order")?;
-        let scratch = StateTree::new();
-        let mut expected = partition_roots(&scratch);
+        let mut expected = partition_roots(&StateTree::new());
         ensure(self.roots.len() == expected.len(), "it lacks partition roots")?;
         let top: AppendTree = self.roots.iter().copied().collect();
         ensure(
@@ -321,7 +320,7 @@ impl Manifest {
             }
         }
         ensure(expected == self.roots, "it omits a partition that has rows")?;
-        Ok((light_client, ChunkVerifier { manifest: self, top, leaves, scratch }))
+        Ok((light_client, ChunkVerifier { manifest: self, top, leaves }))
     }
 }
 
@@ -364,7 +363,8 @@ pub(crate) struct StateChunk {
     pub transactions: Vec<TransactionRecord>,
     /// The next key of each leaf.
     pub next: Vec<RowKey>,
-    /// The path from the first leaf to the root of the partition's tree.
+    /// The path from the first leaf to the root of the partition's tree, and the digest of the
+    /// partition's runs if it has any.
     pub siblings: Vec<Hash>,
 }
 
@@ -395,12 +395,11 @@ pub struct ChunkVerifier<'a> {
     top: AppendTree,
     /// The number of leaves of each tree that has chunks. Its partition root commits to that.
     leaves: BTreeMap<(u16, Table), u64>,
-    scratch: StateTree,
 }
 
 impl ChunkVerifier<'_> {
     /// Checks chunk `number` against the certified header.
-    pub fn verify(&mut self, number: u64, bytes: &[u8]) -> Result<(), InvalidSnapshot> {
+    pub fn verify(&self, number: u64, bytes: &[u8]) -> Result<(), InvalidSnapshot> {
         let (manifest, at) = (self.manifest, usize::try_from(number).unwrap_or(usize::MAX));
         let checked = match manifest.history.get(at) {
             _ if bytes.len() > CHUNK_BYTES_MAX => Err("it is too large"),
@@ -428,7 +427,7 @@ impl ChunkVerifier<'_> {
         is_listed.then_some(()).ok_or("it is not the transaction that the manifest lists")
     }
 
-    fn verify_state(&mut self, range: &ChunkRange, bytes: &[u8]) -> Result<(), &'static str> {
+    fn verify_state(&self, range: &ChunkRange, bytes: &[u8]) -> Result<(), &'static str> {
         let ChunkRange { first, count, .. } = *range;
         let chunk: StateChunk = codec::from_bytes(bytes).map_err(|_| "it does not decode")?;
         let bound = (first == 0).then_some((RowKey::MIN, Hash::ZERO));
@@ -453,12 +452,11 @@ impl ChunkVerifier<'_> {
 
     /// The lowest siblings of the first leaf commit to all other leaves of the subtree. They are
     /// computed here, so one path proves the whole chunk.
-    fn leads_to_state_root(&mut self, range: &ChunkRange, leaves: &[Leaf], path: &[Hash]) -> bool {
+    fn leads_to_state_root(&self, range: &ChunkRange, leaves: &[Leaf], path: &[Hash]) -> bool {
         let ChunkRange { partition, table, first: slot, .. } = *range;
-        self.scratch.load_partition(table, partition, leaves.iter().copied());
+        let within = state::siblings_of_first(table, partition, leaves);
         let root = || {
-            let within = self.scratch.path(table, partition, 0);
-            let siblings = path.starts_with(&within?.siblings).then(|| path.to_vec())?;
+            let siblings = path.starts_with(&within).then(|| path.to_vec())?;
             let partitions =
                 self.top.inclusion(tree_index(table, partition) as u64, TREES as u64)?;
             let count = *self.leaves.get(&range.tree())?;

@@ -4,6 +4,7 @@
 use super::format::{StateChunk, Version};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Flush, Head, Kind, OrderedMap, Shard, Storage, Value};
+use kanjo_proof::runs::UNLINKED;
 use kanjo_proof::state::{Leaf, LeafUpdate, StateTree};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::{RowKey, TransactionRecord};
@@ -47,7 +48,9 @@ type Written = (Record, Option<TransactionKey>);
 /// The rows of one partition of one table.
 pub(super) struct TreeRows {
     storage: Arc<Storage>,
+    /// The slots of the linked rows. The unlinked rows follow them.
     slots: OrderedMap<32, u32>,
+    unlinked: u32,
     rows: Cache<4, Box<Measured<Written>>>,
     transactions: Cache<12, Box<Measured<TransactionRecord>>>,
     newest_transaction: Option<TransactionKey>,
@@ -60,6 +63,7 @@ impl TreeRows {
         Self {
             storage: storage.clone(),
             slots: OrderedMap::new(&pool, Kind::Slots.into(), Head::default()),
+            unlinked: 0,
             rows: Cache::new(&pool, Kind::Rows.into(), None),
             transactions: Cache::new(&pool, Kind::Indexes.into(), None),
             newest_transaction: None,
@@ -69,7 +73,7 @@ impl TreeRows {
 
     /// Returns the number of leaves, including the bound leaf.
     pub(super) fn leaves(&self) -> u32 {
-        narrow(self.slots.head().len + 1, "slots have 32 bits")
+        narrow::<u32, _>(self.slots.head().len + 1, "slots have 32 bits") + self.unlinked
     }
 
     /// Keeps the memory within its budget.
@@ -106,10 +110,20 @@ impl TreeRows {
         Version { record, transaction, .. }: Version,
         next: RowKey,
     ) {
+        if next == UNLINKED {
+            return self.append(record, transaction.as_deref());
+        }
         let slot = self.leaves();
         let next = (next != RowKey::MAX).then_some(next.0.0);
         self.slots.restore(key_of(&record).1.0.0, next, slot);
         self.set(slot, record, transaction.as_deref());
+    }
+
+    /// Adds an unlinked row.
+    pub(super) fn append(&mut self, record: Record, transaction: Option<&TransactionRecord>) {
+        let slot = self.leaves();
+        self.unlinked += 1;
+        self.set(slot, record, transaction);
     }
 
     /// Adds a version from a block. A new row takes the slot of the row that it `retired`, or else
@@ -136,7 +150,10 @@ impl TreeRows {
         let bound = (slots.start == 0).then(|| key(self.slots.head().first.as_ref()));
         let rows: Vec<Written> =
             (slots.start.max(1)..slots.end).map(|it| self.rows.read(&it.to_be_bytes()).0).collect();
-        let next = rows.iter().map(|(it, _)| key(self.slots.existing(&key_of(it).1.0.0).next));
+        let next = (u64::from(slots.start.max(1))..).zip(&rows).map(|(slot, (record, _))| {
+            let is_linked = slot <= self.slots.head().len;
+            if is_linked { key(self.slots.existing(&key_of(record).1.0.0).next) } else { UNLINKED }
+        });
         let next = bound.into_iter().chain(next).collect();
         (rows, next)
     }

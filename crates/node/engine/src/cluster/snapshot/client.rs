@@ -297,7 +297,7 @@ impl Transfer<'_> {
     fn run(&mut self) -> Result<(), TransferError> {
         let (client, height) = (self.client, self.source.height);
         let manifest = Manifest::decode(&self.request(Request::Manifest { height })?)?;
-        let (light_client, mut chunks) = manifest.verify(&client.reader.genesis)?;
+        let (light_client, chunks) = manifest.verify(&client.reader.genesis)?;
         if manifest.height() != height {
             return Err(InvalidSnapshot::Manifest("it is not of the offered height").into());
         }

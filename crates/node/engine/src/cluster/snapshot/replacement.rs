@@ -71,7 +71,7 @@ impl SnapshotSources<'_> {
         peer: u16,
         manifest: &Manifest,
     ) -> Result<Snapshot, SnapshotError> {
-        let (light_client, mut verifier) = manifest.verify(genesis)?;
+        let (light_client, verifier) = manifest.verify(genesis)?;
         // It checks the manifest's Raft configuration.
         TailVerifier::new(manifest, light_client)?;
         files.import(manifest, &mut |from| {

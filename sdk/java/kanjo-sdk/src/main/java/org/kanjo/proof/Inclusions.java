@@ -3,6 +3,7 @@ package org.kanjo.proof;
 import static org.kanjo.proof.ProofException.check;
 
 import java.util.List;
+import java.util.TreeSet;
 import org.kanjo.types.*;
 
 /** Checks that rows, receipts and transactions are under the roots of a header. */
@@ -19,7 +20,7 @@ final class Inclusions {
   static void checkAbsence(Header header, RowId row, ProvenLeaf low) {
     boolean isBetween = low.leaf().key().compareTo(row.key()) < 0 && row.key().compareTo(low.leaf().next()) < 0;
     check(isBetween, "not_between", "the key is not between the leaf and its successor");
-    Merkle.checkLeaf(header, row, low.leaf(), low.path());
+    check(Runs.checkLow(header, KeyRange.of(row), low).isEmpty(), "not_between", "a row has the key");
   }
 
   /** Checks that {@code rows} are exactly the rows of the range. */
@@ -28,16 +29,19 @@ final class Inclusions {
     boolean isOnePartition = first.partition() == new RowId(range.table(), range.to()).partition();
     check(!range.from().equals(Hash.ZERO) && !range.isEmpty() && isOnePartition, "invalid_range", "the range is empty or spans partitions");
     check(low.leaf().key().compareTo(range.from()) < 0, "low_not_below", "the first leaf is not below the range");
-    Merkle.checkLeaf(header, first, low.leaf(), low.path());
-    Hash next = low.leaf().next();
+    // The keys that rows must still have: the unlinked ones, and the next linked one.
+    var expected = new TreeSet<>(Runs.checkLow(header, range, low));
+    expected.add(low.leaf().next());
     for (ProvenRow row : rows) {
       RowId id = checkRow(header, row);
       check(id.table() == range.table(), "wrong_record", "a row is of another table");
-      check(id.key().equals(next), "broken_list", "a row is missing or out of order");
+      check(id.key().equals(expected.pollFirst()), "broken_list", "a row is missing or out of order");
       check(range.contains(KeyRange.of(id)), "outside_range", "a row is outside the range");
-      next = row.next();
+      if (!row.next().equals(Hash.ZERO)) {
+        expected.add(row.next());
+      }
     }
-    check(next.compareTo(range.to()) > 0, "truncated_range", "rows are missing at the end");
+    check(expected.first().compareTo(range.to()) > 0, "truncated_range", "rows are missing at the end");
   }
 
   /** Checks that a record was created in this block, by the transaction of {@code proven}. */

@@ -12,6 +12,7 @@ import org.kanjo.types.BlindedLeaf;
 import org.kanjo.types.Hash;
 import org.kanjo.types.Header;
 import org.kanjo.types.StatePath;
+import org.kanjo.types.Table;
 
 /** The paths of RFC 6962 trees and of the state tree (sections 2 and 3 of the specification). */
 final class Merkle {
@@ -93,9 +94,10 @@ final class Merkle {
    */
   static void checkLeaf(Header header, RowId place, BlindedLeaf leaf, StatePath path) {
     check(path.table() == place.table() && path.partition() == place.partition(), "wrong_partition", "the path is of another partition");
-    int depth = Long.SIZE - Long.numberOfLeadingZeros(path.leaves() - 1);
-    check(path.slot() < path.leaves() && depth <= Integer.SIZE && path.siblings().size() == depth, "state_path",
-        "the path has a wrong shape");
+    int depth = depth(path);
+    List<Hash> runs = afterSiblings(path);
+    check(path.slot() < path.leaves() && depth <= Integer.SIZE && runs.size() <= 1 && path.siblings().size() == depth + runs.size(),
+        "state_path", "the path has a wrong shape");
     byte[] location = {(byte) path.table().number(), (byte) path.partition(), 0};
     byte[] digest = blake3(Blake3Parameters.key(LEAF_KEY), leaf.key().toArray(), leaf.next().toArray(), leaf.blindedRow().toArray(),
         Arrays.copyOf(location, 32));
@@ -104,10 +106,25 @@ final class Merkle {
       boolean isLeft = (path.slot() >> level & 1) == 0;
       digest = blake3(Blake3Parameters.key(NODE_KEY), isLeft ? digest : sibling, isLeft ? sibling : digest);
     }
-    Hash partition = Hash.tagged("kanjo/part/1", location, Codecs.U64.encode(path.leaves()), digest);
+    byte[] leaves = Codecs.U64.encode(path.leaves());
+    Hash partition = runs.isEmpty() ? Hash.tagged("kanjo/part/1", location, leaves, digest)
+        : Hash.tagged("kanjo/part/2", location, leaves, digest, runs.getFirst().toArray());
     Hash top = root(partition, (long) PARTITIONS * path.table().number() + path.partition(), TREES, path.partitions());
     check(top != null, "state_path", "the path above the partition has a wrong length");
     check(Hash.tagged("kanjo/state/1", top.toArray()).equals(header.stateRoot()), "state_root_mismatch", "the row is not in the state");
+  }
+
+  static int depth(StatePath path) {
+    return Long.SIZE - Long.numberOfLeadingZeros(path.leaves() - 1);
+  }
+
+  /** Returns what a path says about the sorted runs of its partition. */
+  static List<Hash> afterSiblings(StatePath path) {
+    return path.table() == Table.EXTERNAL_IDS ? path.siblings().stream().skip(depth(path)).toList() : List.of();
+  }
+
+  static Hash stateNode(Hash left, Hash right) {
+    return new Hash(blake3(Blake3Parameters.key(NODE_KEY), left.toArray(), right.toArray()));
   }
 
   private static Hash node(Hash left, Hash right) {
