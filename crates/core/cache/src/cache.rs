@@ -205,6 +205,7 @@ impl<const N: usize, V: Value> Cache<N, V> {
     /// Marks the entries as ones that are written once and seldom read again, such as ids. Having
     /// all of them in memory saves the read of each new key, but having some saves nothing. So from
     /// the first eviction on, they are dropped when they are flushed, and displace nothing else.
+    /// Those of a [hashed part](crate::Part::is_hashed) always are, because it saves that read too.
     #[must_use]
     pub fn transient(mut self) -> Self {
         self.is_transient = true;
@@ -283,8 +284,14 @@ impl<const N: usize, V: Value> Cache<N, V> {
         match self.find(key) {
             Some(entry) => Some(entry.value.as_ref()),
             None if self.uncached_until_ms < Some(time_ms) => Some(None),
+            None if !self.may_be_stored(key) => Some(None),
             None => Some(self.recall(key)?.value.as_ref()),
         }
+    }
+
+    fn may_be_stored(&self, key: &[u8; N]) -> bool {
+        let store = self.pool.storage.store();
+        !self.space.part().is_hashed() || self.space.with_key(key, |key| store.may_have(key))
     }
 
     fn request(&self, key: &[u8; N]) -> Read {
@@ -446,13 +453,14 @@ impl<const N: usize, V: Value> Cache<N, V> {
     fn thaw(&mut self, count: &mut usize) {
         let Some(Frozen { entries, is_durable }) = self.frozen.take() else { return };
         let (mut entries, is_written) = (Arc::unwrap_or_clone(entries), is_durable.load(Acquire));
+        let is_dropped = self.space.part().is_hashed() || self.is_transient && self.has_evicted;
         for entry in entries.extract_if(|_| true).take(*count) {
             *count -= 1;
             let hash = self.pool.hash(&entry.key);
             let is_replaced = self.dirty.find(hash, |it| it.key == entry.key).is_some();
             if is_replaced || (is_written && entry.value.is_none()) {
                 self.account((entry.bytes(), 0), (0, 0));
-            } else if is_written && self.is_transient && self.has_evicted {
+            } else if is_written && is_dropped {
                 self.forget(&entry);
             } else if is_written {
                 insert(&self.pool, &mut self.clean, entry);

@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 const SCAN_BYTES_MIN: usize = 1 << 9;
 const SCAN_BYTES_MAX: usize = 64 << 10;
 
-/// A [transient](Cache::transient) cache that can also be scanned.
+/// A [`Cache`] that can also be scanned.
 pub struct HashedMap<const N: usize, V: Value> {
     cache: Cache<N, V>,
     changed: OnceLock<BTreeSet<[u8; N]>>,
@@ -28,8 +28,13 @@ impl<const N: usize, V: Value> HashedMap<N, V> {
     /// Opens the map in `space`.
     #[must_use]
     pub fn new(pool: &Pool, space: Space, is_empty: bool) -> Self {
-        let cache = Cache::new(pool, space, (!is_empty).then_some(u64::MAX)).transient();
+        let cache = Cache::new(pool, space, (!is_empty).then_some(u64::MAX));
         Self { cache, changed: OnceLock::new() }
+    }
+
+    /// See [`Cache::warm`].
+    pub fn warm<'a>(keys: impl Iterator<Item = (&'a Self, [u8; N])>) {
+        Cache::warm(keys.map(|(map, key)| (&map.cache, key)));
     }
 
     /// Returns the value of `key`.

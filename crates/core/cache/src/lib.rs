@@ -41,7 +41,7 @@ pub use cache::{Cache, Expiring, Value};
 pub use hashed::HashedMap;
 pub use memory::MemoryStore;
 pub use ordered::{Head, Link, OrderedMap};
-pub use space::{Kind, Part, Space, has_expired};
+pub use space::{Kind, Part, Space, expiry_ms, has_expired, position_of};
 pub use storage::{Budget, Flush, Pool, Prefetch, Shard, Storage, Usage, Visitor};
 pub use store::{Mark, Pair, Read, Search, Sink, StateStore, StoreError};
 

@@ -1,5 +1,7 @@
 //! The layout of a store's keys: three bytes that name a [`Space`], then a key within it.
 
+use smallvec::SmallVec;
+
 /// What the entries of a [`Space`] are. `spec/format-storage.md` describes their values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
@@ -59,6 +61,13 @@ impl Part {
     pub const ALL: [Self; 6] =
         [Self::Ids, Self::Keys, Self::ExternalIds, Self::Slots, Self::Digests, Self::Rows];
 
+    /// Returns whether the part is one map whose keys start with a hash. They are then in the order
+    /// of their [positions](position_of), and seldom read again.
+    #[must_use]
+    pub fn is_hashed(self) -> bool {
+        matches!(self, Self::Ids | Self::Keys | Self::ExternalIds)
+    }
+
     /// Returns the part that has a key of the store.
     #[must_use]
     pub fn of(key: &[u8]) -> Self {
@@ -98,6 +107,13 @@ impl Space {
         [&self.0, key].concat()
     }
 
+    /// Calls `read` with the store's key for `key`, without an allocation.
+    pub(crate) fn with_key<const N: usize, T>(self, key: &[u8; N], read: impl Fn(&[u8]) -> T) -> T {
+        let mut stored = SmallVec::<[u8; 64]>::from_slice(&self.0);
+        stored.extend_from_slice(key);
+        read(&stored)
+    }
+
     /// Returns the key within this space, or `None` if `stored` belongs to another.
     pub(crate) fn key_within<const N: usize>(self, stored: &[u8]) -> Option<[u8; N]> {
         stored.strip_prefix(&self.0)?.try_into().ok()
@@ -110,10 +126,23 @@ impl From<Kind> for Space {
     }
 }
 
+/// Returns the first eight bytes of a store's key within its space, or 0 if it is shorter.
+#[must_use]
+pub fn position_of(key: &[u8]) -> u64 {
+    let within = key.get(size_of::<Space>()..).and_then(<[u8]>::first_chunk);
+    within.map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
+/// Returns the last ledger time at which a stored entry counts, in milliseconds.
+#[must_use]
+pub fn expiry_ms(key: &[u8], value: &[u8]) -> u64 {
+    let expiry = value.first_chunk().filter(|_| key.first() == Some(&(Kind::Expiring as u8)));
+    expiry.map_or(u64::MAX, |bytes| u64::from_le_bytes(*bytes))
+}
+
 /// Returns whether a stored entry has expired before `time_ms`. No later version of a key expires
 /// earlier, so a store may drop such an entry without a tombstone.
 #[must_use]
 pub fn has_expired(key: &[u8], value: &[u8], time_ms: u64) -> bool {
-    key.first() == Some(&(Kind::Expiring as u8))
-        && value.first_chunk().is_some_and(|expires_ms| u64::from_le_bytes(*expires_ms) < time_ms)
+    expiry_ms(key, value) < time_ms
 }

@@ -72,7 +72,13 @@ pub trait StateStore: Send + Sync {
     /// Returns the value of `key`.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Returns the entry with the greatest key at or below `key`.
+    /// Returns `false` if the store knows that it lacks `key`, without reading the disk.
+    fn may_have(&self, _key: &[u8]) -> bool {
+        true
+    }
+
+    /// Returns the entry with the greatest key at or below `key`, which is in no
+    /// [hashed](Part::is_hashed) part.
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError>;
 
     /// Returns the entries from `key` on, until their values add up to at least `bytes`.

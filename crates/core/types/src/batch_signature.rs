@@ -28,13 +28,13 @@ pub const BATCH_MAX: usize = 1 << DEPTH_MAX;
 /// Like a passkey's, it ends with a brace, on which [`crate::idempotency::may_have_key`] relies.
 const CLIENT_DATA: &[u8] = b"{}";
 
-fn leaf(id: TransactionId, blinding: &[u8; 32]) -> Hash {
-    hash::digest(TAG_BATCH_LEAF, &[&id.0.0, blinding])
+fn leaves<'a>(all: impl Iterator<Item = (TransactionId, &'a [u8; 32])>) -> Vec<Hash> {
+    hash::digests_of(TAG_BATCH_LEAF, all)
 }
 
 /// The children are in ascending order, so a path needs no directions.
-fn parent(one: &[u8; 32], other: &[u8; 32]) -> Hash {
-    hash::digest(TAG_BATCH_NODE, &[one.min(other), one.max(other)])
+fn parents<'a>(pairs: impl Iterator<Item = (&'a [u8; 32], &'a [u8; 32])>) -> Vec<Hash> {
+    hash::digests_of(TAG_BATCH_NODE, pairs.map(|(one, other)| (one.min(other), one.max(other))))
 }
 
 /// Returns the digest to sign for 2 to [`BATCH_MAX`] transactions, each with 32 random bytes, and
@@ -52,7 +52,7 @@ pub fn tree(transactions: &[(TransactionId, [u8; 32])]) -> Option<(Hash, Vec<Ass
         Assertion { point, authenticator_data, client_data: CLIENT_DATA.to_vec() }
     };
     let mut assertions = Vec::from_iter(transactions.iter().map(empty));
-    let mut level = Vec::from_iter(transactions.iter().map(|(id, blinding)| leaf(*id, blinding)));
+    let mut level = leaves(transactions.iter().map(|(id, blinding)| (*id, blinding)));
     for depth in 0..DEPTH_MAX {
         for (position, assertion) in assertions.iter_mut().enumerate() {
             // The last node of a level may have no sibling, and then moves up as it is.
@@ -61,11 +61,9 @@ pub fn tree(transactions: &[(TransactionId, [u8; 32])]) -> Option<(Hash, Vec<Ass
                 .extend(level.get((position >> depth) ^ 1).iter().flat_map(|it| it.0));
         }
         let (pairs, last) = level.as_chunks();
-        level = pairs
-            .iter()
-            .map(|[one, other]| parent(&one.0, &other.0))
-            .chain(last.iter().copied())
-            .collect();
+        let mut above = parents(pairs.iter().map(|[one, other]| (&one.0, &other.0)));
+        above.extend(last);
+        level = above;
     }
     Some((*level.first()?, assertions))
 }
@@ -77,10 +75,8 @@ impl KeySignature {
         self.assertion.as_ref().is_some_and(|it| it.point.starts_with(&[0]))
     }
 
-    /// Returns the check that decides whether this is `key`'s signature of a batch that has the
-    /// transaction `id`. Returns `None` unless its assertion is a well-formed path.
-    #[must_use]
-    pub fn batch_check(&self, key: &PublicKey, id: TransactionId) -> Option<SignatureCheck> {
+    /// Returns the blinding and the siblings, if its assertion is a well-formed path.
+    fn path(&self) -> Option<(&[u8; 32], &[[u8; 32]])> {
         let Assertion { point: [0, blinding @ ..], authenticator_data, client_data } =
             self.assertion.as_deref()?
         else {
@@ -89,29 +85,53 @@ impl KeySignature {
         let (siblings, rest) = authenticator_data.as_chunks();
         let is_well_formed = (1..=DEPTH_MAX).contains(&siblings.len())
             && rest.is_empty()
-            && client_data == CLIENT_DATA
-            && !matches!(key, PublicKey::Passkey(_));
-        is_well_formed.then(|| {
-            let digest = siblings.iter().fold(leaf(id, blinding), |node, it| parent(&node.0, it));
-            SignatureCheck { key: *key, digest, signature: self.signature }
-        })
+            && client_data == CLIENT_DATA;
+        is_well_formed.then_some((blinding, siblings))
     }
+
+    /// Returns the check that decides whether this is `key`'s signature of the batch with this
+    /// [root](roots). Returns `None` for a passkey, which signs no batch.
+    #[must_use]
+    pub fn batch_check(&self, key: &PublicKey, root: Hash) -> Option<SignatureCheck> {
+        let check = SignatureCheck { key: *key, digest: root, signature: self.signature };
+        (!matches!(key, PublicKey::Passkey(_))).then_some(check)
+    }
+}
+
+/// Returns the root of each transaction's batch, given its id and its first signature, or `None`
+/// unless that has a well-formed path. All paths are hashed together, level by level.
+#[must_use]
+pub fn roots<'a>(
+    all: impl Iterator<Item = (TransactionId, Option<&'a KeySignature>)>,
+) -> Vec<Option<Hash>> {
+    let all = Vec::from_iter(all.map(|(id, first)| Some((id, first?.path()?))));
+    let paths = || all.iter().flatten();
+    let mut nodes = leaves(paths().map(|(id, (blinding, _))| (*id, *blinding)));
+    for depth in 0..DEPTH_MAX {
+        let siblings = || paths().map(|(_, (_, siblings))| siblings.get(depth));
+        let above = parents(nodes.iter().zip(siblings()).filter_map(|(it, by)| Some((&it.0, by?))));
+        let below = nodes.iter_mut().zip(siblings()).filter(|(_, sibling)| sibling.is_some());
+        below.zip(above).for_each(|((node, _), parent)| *node = parent);
+    }
+    let mut nodes = nodes.into_iter();
+    all.iter().map(|path| path.and_then(|_| nodes.next())).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const KEY: PublicKey = PublicKey::Ed25519([1; 32]);
-
     fn batch(count: u8) -> Vec<(TransactionId, [u8; 32])> {
         (0..count).map(|it| (TransactionId(Hash([it; 32])), [!it; 32])).collect()
     }
 
+    fn signature(assertion: Assertion) -> KeySignature {
+        KeySignature { assertion: Some(Box::new(assertion)), ..KeySignature::new(0, [0; 64]) }
+    }
+
     fn root_of(assertion: Assertion, id: TransactionId) -> Option<Hash> {
-        let assertion = Some(Box::new(assertion));
-        let signature = KeySignature { assertion, ..KeySignature::new(0, [0; 64]) };
-        signature.batch_check(&KEY, id).map(|check| check.digest)
+        let signature = signature(assertion);
+        roots([(id, None), (id, Some(&signature))].into_iter())[1]
     }
 
     #[test]
@@ -120,6 +140,9 @@ mod tests {
         for count in 2..=64 {
             let transactions = batch(count);
             let (root, assertions) = tree(&transactions).unwrap();
+            let signatures = Vec::from_iter(assertions.iter().cloned().map(signature));
+            let all = transactions.iter().zip(&signatures).map(|((id, _), it)| (*id, Some(it)));
+            assert_eq!(roots(all), vec![Some(root); count.into()]);
             for ((id, _), assertion) in transactions.iter().zip(assertions) {
                 assert_eq!(root_of(assertion.clone(), *id), Some(root), "{count}");
                 assert_ne!(root_of(assertion, TransactionId(Hash([99; 32]))), Some(root));

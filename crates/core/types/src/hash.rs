@@ -196,11 +196,28 @@ pub fn digests(tag: Tag, inputs: &[&[u8]]) -> Vec<Hash> {
     sha256_all(tag.0, inputs)
 }
 
+/// Returns the [`digest`] of each list of parts, several at a time.
+#[must_use]
+pub fn digests_of_parts<'a, const N: usize>(
+    tag: Tag,
+    inputs: impl Iterator<Item = [&'a [u8]; N]>,
+) -> Vec<Hash> {
+    /// Parts that are encoded without their lengths.
+    struct Joined<'a, const N: usize>([&'a [u8]; N]);
+    impl<const N: usize> BorshSerialize for Joined<'_, N> {
+        fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+            self.0.iter().try_for_each(|part| writer.write_all(part))
+        }
+    }
+    digests_of(tag, inputs.map(Joined))
+}
+
 /// Returns the [`digests`] of the canonical encodings of `values`.
 #[must_use]
 pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) -> Vec<Hash> {
     let mut values = values.peekable();
-    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(32 * STACK_BUFFER_BYTES));
+    let capacity = values.peek().map_or(0, |_| 32 * STACK_BUFFER_BYTES);
+    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(capacity));
     let mut ends = SmallVec::<[usize; BATCH_VALUES_MAX]>::new();
     while values.peek().is_some() {
         bytes.clear();

@@ -48,6 +48,14 @@ pub fn key_digest(author: UserId, key: &str) -> ShortDigest {
     first_16(hash::digest(TAG_IDEMPOTENCY, &[&author.0, key.as_bytes()]))
 }
 
+/// Computes [`key_digest`] for several keys at a time.
+pub fn key_digests<'a>(
+    keys: impl Iterator<Item = (&'a UserId, &'a str)>,
+) -> impl Iterator<Item = ShortDigest> {
+    let parts = keys.map(|(author, key)| [&author.0, key.as_bytes()]);
+    hash::digests_of_parts(TAG_IDEMPOTENCY, parts).into_iter().map(first_16)
+}
+
 /// Returns `false` if the canonical bytes of a signed transaction certainly hold no idempotency
 /// key, without decoding them. The body is followed by a count and that many signatures, and
 /// its last byte is zero exactly if it has no key. An assertion has no fixed length, so the search

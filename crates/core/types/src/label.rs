@@ -178,4 +178,13 @@ impl RowKey {
         let digest = hash::digest(TAG_EXTERNAL_ID, &[&[kind as u8], external_id.as_bytes()]);
         Self::padded([&first_16(digest), &namespace.0])
     }
+
+    /// Computes [`RowKey::external_id`] for several ids of payments at a time.
+    pub fn payment_ids<'a>(
+        ids: impl Iterator<Item = (&'a str, UserId)> + Clone,
+    ) -> impl Iterator<Item = Self> {
+        let parts = ids.clone().map(|(id, _)| [&[LabelKind::Payment as u8], id.as_bytes()]);
+        let digests = hash::digests_of_parts(TAG_EXTERNAL_ID, parts).into_iter().map(first_16);
+        digests.zip(ids).map(|(digest, (_, namespace))| Self::padded([&digest, &namespace.0]))
+    }
 }

@@ -32,6 +32,7 @@ mod bytes;
 pub mod cursor;
 pub mod disk;
 pub mod faults;
+mod hashed;
 pub mod index;
 pub mod log;
 pub mod ranges;

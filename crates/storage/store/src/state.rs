@@ -1,14 +1,14 @@
-//! The state store on disk, with an LSM tree (`tree.rs`) for each [part](Part).
+//! The state store on disk, with files of its own for each [part](Part).
 //!
 //! ```text
-//! DIR/tree/     the LSM tree of the rows
+//! DIR/tree/     the LSM tree of the rows (`tree.rs`)
 //! DIR/verified  fingerprints of its tables
-//! DIR/PART/     the same two for each other part: ids, keys, external-ids, slots and digests
+//! DIR/PART/     the same two for slots and digests, and sorted runs (`hashed.rs`) for the others
 //! DIR/height    the height of the newest mark, for programs that do not open the store
 //! DIR/scratch/  temporary stores, which opening deletes
 //! DIR/damaged   if it exists, the store is emptied when it is next opened
 //! ```
-//! Compaction in one tree leaves the others alone, so ids that live for a minute and digests that
+//! Compaction in one part leaves the others alone, so ids that live for a minute and digests that
 //! change with every block are not merged with rows that never change.
 //!
 //! The store starts no thread that outlives a call: its owner calls [`DiskStore::compact`], and a
@@ -16,14 +16,17 @@
 //!
 //! # Invariants
 //! - A store that is damaged or has another format is emptied, and never read.
-//! - No part is older than it was when the rows were last written. An old tree of ids would let
+//! - No part is older than it was when the rows were last written. An old part of ids would let
 //!   transactions be recorded twice, and no state root would show that.
 
+mod part;
+
+pub use part::StopSignal;
+
 use crate::disk::{RealDisk, replace_durably};
-use crate::tree::{Layout, SharedCache, Tree, is_damage};
-use kanjo_cache::{
-    Budget, Mark, Pair, Part, Read, Sink, StateStore, Storage, StoreError, has_expired,
-};
+use crate::tree::is_damage;
+use kanjo_cache::{Budget, Mark, Pair, Part, Read, Sink, StateStore, Storage, StoreError};
+use part::{PartStore, entries_dir};
 use parking_lot::Mutex;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -32,18 +35,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-/// The key of each tree's own record, below all others: [`FORMAT`], then [`Ages`].
-const OWN_KEY: &[u8] = &[0];
 /// The version of the keys and values. A store of another version is rebuilt.
 const FORMAT: u8 = 4;
-/// Small blocks and few entries between restarts make a point read cheap.
-const LAYOUT: Layout = Layout {
-    runs_before_compaction: 4,
-    table_bytes: 16 << 20,
-    block_bytes: 2 << 10,
-    restart_interval: 2,
-    has_markers: false,
-};
 const PARTS: usize = Part::ALL.len();
 /// The number of uncompacted runs from which writes are slowed down, and from which they stop.
 /// Every read of an absent key probes them all.
@@ -59,9 +52,6 @@ const DISK_READ_MIN: Duration = Duration::from_micros(80);
 /// The number of threads that wait for the disk at once. A solid-state disk needs a queue.
 const READERS_MAX: usize = 16;
 
-/// A function that tells a compaction to give up.
-pub type StopSignal = Arc<dyn Fn() -> bool + Send + Sync>;
-
 /// How far a part has been written.
 #[derive(Clone, Copy, Default)]
 struct Age {
@@ -71,7 +61,7 @@ struct Age {
     writes: u64,
 }
 
-/// The age of each part, in the order of [`Part::ALL`].
+/// The age of each part, in the order of [`Part::ALL`]. Each write records them after [`FORMAT`].
 #[derive(Clone, Copy, Default)]
 struct Ages([Age; PARTS]);
 
@@ -102,23 +92,11 @@ impl Ages {
     }
 }
 
-/// Returns the directory of a part's tree, within that of the store.
-fn part_dir(part: Part) -> &'static str {
-    match part {
-        Part::Ids => "ids",
-        Part::Keys => "keys",
-        Part::ExternalIds => "external-ids",
-        Part::Slots => "slots",
-        Part::Digests => "digests",
-        Part::Rows => "",
-    }
-}
-
 /// A [`StateStore`] in a directory. Only one may be open there at a time.
 pub struct DiskStore {
     dir: PathBuf,
     /// In the order of [`Part::ALL`].
-    trees: Vec<Tree>,
+    parts: Vec<PartStore>,
     ages: Mutex<Ages>,
     /// The time of the newest mark. Compaction drops the entries that had expired by then.
     time_ms: AtomicU64,
@@ -151,8 +129,8 @@ fn classify(dir: &Path, error: impl Into<lsm_tree::Error>) -> StoreError {
 }
 
 impl DiskStore {
-    /// Opens the store in `dir`, or creates it, with a block cache of `cache_bytes`. A store that
-    /// is damaged or has another format is emptied, and the reason is returned too.
+    /// Opens the store in `dir`, or creates it, with `cache_bytes` for blocks and filters. A store
+    /// that is damaged or has another format is emptied, and the reason is returned too.
     ///
     /// # Errors
     /// Returns [`StoreError`] if the directory cannot be used.
@@ -161,8 +139,8 @@ impl DiskStore {
         match Self::open_intact(dir, cache_bytes) {
             Err(damage @ StoreError::Damaged(_)) => {
                 // The height stays: it shows how far the log must reach.
-                let trees = Part::ALL.map(|part| dir.join(part_dir(part)).join("tree"));
-                let mut paths = trees.into_iter().rev().chain([dir.join("damaged")]);
+                let parts = Part::ALL.map(|part| entries_dir(dir, part));
+                let mut paths = parts.into_iter().rev().chain([dir.join("damaged")]);
                 let removed = paths.try_for_each(|path| remove_all(&path));
                 removed.map_err(|error| classify(dir, error))?;
                 Ok((Self::open_intact(dir, cache_bytes)?, Some(damage)))
@@ -175,12 +153,9 @@ impl DiskStore {
         if dir.join("damaged").exists() {
             return Err(StoreError::damaged(format!("{}: a read had failed", dir.display())));
         }
-        let cache = SharedCache::new(cache_bytes);
-        let open = |part| Tree::open(&dir.join(part_dir(part)), cache.clone(), LAYOUT);
-        let trees = Part::ALL.into_iter().map(open).collect::<Result<_, _>>();
         let store = Self {
             dir: dir.to_owned(),
-            trees: trees.map_err(|error| classify(dir, error))?,
+            parts: PartStore::open_all(dir, cache_bytes).map_err(|error| classify(dir, error))?,
             ages: Mutex::default(),
             time_ms: AtomicU64::default(),
         };
@@ -202,14 +177,14 @@ impl DiskStore {
 
     /// Returns the ages that the parts had when `part` was last written.
     fn recorded_ages(&self, part: Part) -> Result<Option<Ages>, StoreError> {
-        let record = self.tree(part).get(OWN_KEY).map_err(self.failed())?;
+        let record = self.part(part).record().map_err(self.failed())?;
         let other_format = || StoreError::damaged("it has another format");
         record.map(|record| Ages::decode(&record).ok_or_else(other_format)).transpose()
     }
 
-    #[expect(clippy::indexing_slicing, reason = "there is a tree for each part")]
-    fn tree(&self, part: Part) -> &Tree {
-        &self.trees[part as usize]
+    #[expect(clippy::indexing_slicing, reason = "there is a store for each part")]
+    fn part(&self, part: Part) -> &PartStore {
+        &self.parts[part as usize]
     }
 
     fn failed(&self) -> impl Fn(lsm_tree::Error) -> StoreError {
@@ -225,36 +200,29 @@ impl DiskStore {
     /// Returns the size of the store's tables, in bytes.
     #[must_use]
     pub fn disk_bytes(&self) -> u64 {
-        self.trees.iter().map(Tree::disk_bytes).sum()
+        self.parts.iter().map(PartStore::disk_bytes).sum()
     }
 
-    /// Runs one compaction in each tree in which one is due, and returns whether any was. It gives
+    /// Runs one compaction in each part in which one is due, and returns whether any was. It gives
     /// up once `stop` returns `true`.
     ///
     /// # Errors
-    /// Returns [`StoreError`] if one failed or gave up. Its tree is then unchanged.
+    /// Returns [`StoreError`] if one failed or gave up. Its part is then unchanged.
     pub fn compact(&self, stop: Option<StopSignal>) -> Result<bool, StoreError> {
-        let mut trees = self.trees.iter();
-        trees.try_fold(false, |any, tree| Ok(self.compact_tree(tree, stop.clone())? | any))
+        let mut parts = self.parts.iter();
+        parts.try_fold(false, |any, part| Ok(self.compact_part(part, stop.clone())? | any))
     }
 
-    fn compact_tree(&self, tree: &Tree, stop: Option<StopSignal>) -> Result<bool, StoreError> {
-        let time_ms = self.time_ms.load(Ordering::Acquire);
-        let is_kept = move |key: &[u8], value: &[u8]| {
-            if stop.as_ref().is_some_and(|is_stopping| is_stopping()) {
-                return Err(io::Error::new(io::ErrorKind::Interrupted, "the node is stopping"));
-            }
-            Ok(!has_expired(key, value, time_ms))
-        };
-        tree.compact(Box::new(is_kept)).map_err(self.failed())
+    fn compact_part(&self, part: &PartStore, stop: Option<StopSignal>) -> Result<bool, StoreError> {
+        part.compact(self.time_ms.load(Ordering::Acquire), stop).map_err(self.failed())
     }
 
     /// Applies backpressure while compaction is behind.
-    fn await_compaction(&self, tree: &Tree) -> Result<(), StoreError> {
+    fn await_compaction(&self, part: &PartStore) -> Result<(), StoreError> {
         let deadline = Instant::now() + WRITE_DELAY_MAX;
-        while let runs @ RUNS_SLOW.. = tree.uncompacted_runs() {
-            if runs >= RUNS_MAX || !tree.is_compacting() {
-                if !self.compact_tree(tree, None)? {
+        while let runs @ RUNS_SLOW.. = part.uncompacted_runs() {
+            if runs >= RUNS_MAX || !part.is_compacting() {
+                if !self.compact_part(part, None)? {
                     break;
                 }
             } else if Instant::now() < deadline {
@@ -276,47 +244,36 @@ impl DiskStore {
         from: &ScrubCursor,
         bytes: usize,
     ) -> Result<Option<ScrubCursor>, StoreError> {
-        let Some(tree) = self.trees.get(from.tree) else { return Ok(None) };
-        Ok(Some(match self.scan_tree(tree, &from.key, bytes)?.pop() {
-            Some((key, _)) => ScrubCursor { tree: from.tree, key: [&key[..], &[0]].concat() },
-            None => ScrubCursor { tree: from.tree + 1, key: Vec::new() },
+        let Some(part) = self.parts.get(from.part) else { return Ok(None) };
+        Ok(Some(match part.scan(&from.key, bytes).map_err(self.failed())?.pop() {
+            Some((key, _)) => ScrubCursor { part: from.part, key: [&key[..], &[0]].concat() },
+            None => ScrubCursor { part: from.part + 1, key: Vec::new() },
         }))
-    }
-
-    fn scan_tree(&self, tree: &Tree, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError> {
-        let mut entries = Vec::new();
-        let mut taken = 0;
-        for entry in tree.range(key..) {
-            let (key, value) = entry.map_err(self.failed())?;
-            entries.push((key.to_vec(), value.to_vec()));
-            taken += key.len() + value.len();
-            if taken >= bytes {
-                break;
-            }
-        }
-        Ok(entries)
     }
 }
 
 /// The progress of a [scrub](DiskStore::scrub). The default is its start.
 #[derive(Debug, Clone, Default)]
 pub struct ScrubCursor {
-    tree: usize,
+    part: usize,
     key: Vec<u8>,
 }
 
 impl StateStore for DiskStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        Ok(self.tree(Part::of(key)).get(key).map_err(self.failed())?.map(|value| value.to_vec()))
+        self.part(Part::of(key)).get(key).map_err(self.failed())
+    }
+
+    fn may_have(&self, key: &[u8]) -> bool {
+        self.part(Part::of(key)).may_have(key)
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError> {
-        let found = self.tree(Part::of(key)).range(..=key).next_back().transpose();
-        Ok(found.map_err(self.failed())?.map(|(key, value)| (key.to_vec(), value.to_vec())))
+        self.part(Part::of(key)).floor(key).map_err(self.failed())
     }
 
     fn scan(&self, key: &[u8], bytes: usize) -> Result<Vec<Pair>, StoreError> {
-        self.scan_tree(self.tree(Part::of(key)), key, bytes)
+        self.part(Part::of(key)).scan(key, bytes).map_err(self.failed())
     }
 
     fn write(
@@ -325,21 +282,12 @@ impl StateStore for DiskStore {
         mark: Option<Mark>,
         fill: &mut dyn FnMut(&mut Sink<'_>) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        self.await_compaction(self.tree(part))?;
+        self.await_compaction(self.part(part))?;
         // A part that is ahead of the rows stays so while the blocks between them are redone.
         let ages = *self.ages.lock();
         let height = ages.of(part).height.max(mark.map(|mark| mark.height));
         let ages = ages.with(part, Age { height, writes: ages.of(part).writes + 1 });
-        self.tree(part).write(self.failed(), |run| {
-            run.write(OWN_KEY, ages.encode()).map_err(self.failed())?;
-            fill(&mut |key, value| {
-                match value {
-                    Some(value) => run.write(key, value),
-                    None => run.write_tombstone(key),
-                }
-                .map_err(self.failed())
-            })
-        })?;
+        self.part(part).write(ages.encode(), self.failed(), fill)?;
         *self.ages.lock() = ages;
         if let Some(Mark { height, time_ms }) = mark.filter(|_| part == Part::Rows) {
             self.time_ms.store(time_ms, Ordering::Release);
@@ -363,7 +311,7 @@ impl StateStore for DiskStore {
         *self.ages.lock() = Ages::default();
         self.time_ms.store(0, Ordering::Release);
         // Without the rows, the store is empty after a crash too.
-        self.trees.iter().rev().try_for_each(Tree::clear).map_err(self.failed())?;
+        self.parts.iter().rev().try_for_each(PartStore::clear).map_err(self.failed())?;
         remove_all(&self.dir.join("damaged")).map_err(|error| classify(&self.dir, error))
     }
 
@@ -436,6 +384,10 @@ impl TemporaryStore {
 impl StateStore for TemporaryStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.with(|store| store.get(key))
+    }
+
+    fn may_have(&self, key: &[u8]) -> bool {
+        self.opened.get().is_some_and(|(store, _)| store.may_have(key))
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, StoreError> {

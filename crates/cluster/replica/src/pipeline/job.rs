@@ -64,17 +64,14 @@ pub struct NeedsRecheck {
 }
 
 impl Item {
-    /// Classifies the result of a signature check against the author's record with hash `record`.
+    /// Classifies the result of a signature check.
     #[inline]
     #[must_use]
-    pub fn new(
-        checked: Result<VerifiedTransaction, Box<SignatureMismatch>>,
-        record: Option<Hash>,
-    ) -> Self {
+    pub fn new(checked: Result<VerifiedTransaction, Box<SignatureMismatch>>) -> Self {
         match checked {
             Ok(verified) => Self::Verified(verified),
             Err(mismatch) => {
-                let SignatureMismatch { refused, prepared } = *mismatch;
+                let SignatureMismatch { refused, prepared, record } = *mismatch;
                 // No recheck: verifying proofs on the sequencer's thread would delay everyone else.
                 if prepared.proofs() > 0 {
                     return Self::Refused(refused);

@@ -11,6 +11,7 @@ use crate::state::State;
 use crate::state::windows::IdKey;
 use borsh::BorshDeserialize;
 use kanjo_types::access::KeySignature;
+use kanjo_types::batch_signature;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, id_of_body_bytes};
 use kanjo_types::{ChainId, PublicKey, TransactionId, UserId, codec};
@@ -89,7 +90,8 @@ impl ClaimedAuthor {
     /// [`Refusal::Expired`] if the transaction has expired at `time_ms`.
     pub fn verify(&self, key: Option<PublicKey>, time_ms: u64) -> Result<(), RefusalError> {
         let first = &self.first_signature;
-        let is_valid = |key| match first.batch_check(&key, self.id) {
+        let root = batch_signature::roots([(self.id, Some(first))].into_iter()).pop().flatten();
+        let is_valid = |key| match root.and_then(|root| first.batch_check(&key, root)) {
             Some(it) => kanjo_types::signature::verify(&it.key, &it.digest, &it.signature),
             None => first.verify(&key, &self.id.0),
         };

@@ -15,8 +15,10 @@ use crate::state::State;
 use crate::state::resolved::Generation;
 use crate::state::windows::{Fingerprint, IdKey};
 use bytes::Bytes;
+use kanjo_types::batch_signature;
 use kanjo_types::codec::{DENSE_RATIO, DecodeError};
 use kanjo_types::hash::{self, TAG_SIGNERS};
+use kanjo_types::idempotency::key_digests;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::protocol::SECOND;
@@ -44,10 +46,9 @@ pub struct PreparedTransaction {
     proofs: usize,
     /// Whether it takes more memory than the largest ordinary transaction that is not dense.
     pub(crate) is_bulky: bool,
-    /// Boxed, because most transactions have no idempotency key.
-    fingerprint: Option<Box<Fingerprint>>,
+    fingerprint: Option<Fingerprint>,
     /// The key of a payment's external id, which takes a hash to compute.
-    external_id: Option<Box<RowKey>>,
+    pub(crate) external_id: Option<RowKey>,
 }
 
 impl PreparedTransaction {
@@ -69,7 +70,7 @@ impl PreparedTransaction {
     }
 
     pub(crate) fn fingerprint(&self) -> Option<&Fingerprint> {
-        self.fingerprint.as_deref()
+        self.fingerprint.as_ref()
     }
 
     pub(crate) fn id_key(&self) -> IdKey {
@@ -106,12 +107,20 @@ impl PreparedTransaction {
 pub struct VerifiedTransaction {
     prepared: PreparedTransaction,
     signers: Signers,
+    /// The [digest](signers_record) of `signers`.
+    pub(crate) signers_record: Hash,
     /// The generation in which the signers were looked up.
     generation: Generation,
     headers: Vec<(u64, Hash)>,
 }
 
 impl VerifiedTransaction {
+    #[inline]
+    fn new(prepared: PreparedTransaction, keys: AuthorKeys, signers_record: Hash) -> Self {
+        let AuthorKeys { signers, generation, .. } = keys;
+        Self { prepared, signers, signers_record, generation, headers: Vec::new() }
+    }
+
     /// Returns the underlying transaction.
     #[must_use]
     pub fn prepared(&self) -> &PreparedTransaction {
@@ -211,6 +220,22 @@ impl DecodedTransaction {
     /// # Errors
     /// An error of [`kanjo_types::TransactionBody::validate`], or an invalid netting operation.
     pub fn check(self) -> Result<PreparedTransaction, RefusalError> {
+        let mut checked = self.validate();
+        set_keys(checked.iter_mut());
+        checked
+    }
+
+    /// Runs [`Self::check`] on a batch, computing several digests at a time.
+    pub fn check_all(
+        all: impl Iterator<Item = Result<Self, RefusalError>>,
+    ) -> Vec<Result<PreparedTransaction, RefusalError>> {
+        let mut checked = Vec::from_iter(all.map(|decoded| decoded?.validate()));
+        set_keys(checked.iter_mut().flatten());
+        checked
+    }
+
+    /// Leaves the result's keys unset.
+    fn validate(self) -> Result<PreparedTransaction, RefusalError> {
         let Self { raw, transaction, id, witness, decoded_bytes } = self;
         let is_bulky =
             decoded_bytes > DENSE_RATIO * kanjo_types::transaction::TRANSACTION_BYTES_MAX;
@@ -224,8 +249,7 @@ impl DecodedTransaction {
         }
         let proofs = proofs + evidence::cost_ms(&transaction);
         let proofs = proofs + usize::from(transaction.body.ethereum().is_some());
-        let fingerprint = Fingerprint::of(&transaction.body).map(Box::new);
-        let external_id = reads::external_id_of_payment(&transaction.body).map(Box::new);
+        let (fingerprint, external_id) = (None, None);
         Ok(PreparedTransaction {
             raw,
             transaction,
@@ -237,6 +261,24 @@ impl DecodedTransaction {
             external_id,
         })
     }
+}
+
+/// Sets the digests under which the transactions' idempotency keys and external ids are looked up.
+fn set_keys<'a>(all: impl Iterator<Item = &'a mut PreparedTransaction>) {
+    let (mut with_key, mut with_id) = (Vec::new(), Vec::new());
+    for PreparedTransaction { transaction, fingerprint, external_id, .. } in all {
+        let body = &transaction.body;
+        with_key.extend(body.idempotency_key.as_deref().map(|key| (body, key, fingerprint)));
+        with_id.extend(reads::id_of_payment(body).map(|id| ((id, body.author), external_id)));
+    }
+    let keys = key_digests(with_key.iter().map(|(body, key, _)| (&body.author, *key)));
+    let contents = TransactionBody::content_digests(with_key.iter().map(|it| it.0));
+    let fingerprints = Vec::from_iter(keys.zip(contents));
+    for ((.., fingerprint), (key, content)) in with_key.into_iter().zip(fingerprints) {
+        *fingerprint = Some(Fingerprint { key, content });
+    }
+    let keys = Vec::from_iter(RowKey::payment_ids(with_id.iter().map(|it| it.0)));
+    with_id.into_iter().zip(keys).for_each(|((_, external_id), key)| *external_id = Some(key));
 }
 
 /// Decodes and hashes a transaction, the first half of [`prepare`]. The cost depends mainly on its
@@ -342,15 +384,15 @@ pub(crate) struct SignerRecord {
     pub user: Option<UserId>,
 }
 
-/// The signers' records, the author's first. There is almost always just one.
-type Signers = SmallVec<[SignerRecord; 1]>;
+/// The signers' records, the author's first. A payer signs alone, or with its custodian.
+type Signers = SmallVec<[SignerRecord; 2]>;
 
 /// The keys that must sign a transaction: the author's (for a self-registering user, those in the
 /// transaction) and those of the other parties.
 #[derive(Debug, Clone)]
 pub struct AuthorKeys {
     /// The keys of each signer, the author's first.
-    pub(crate) access: SmallVec<[Access; 1]>,
+    pub(crate) access: SmallVec<[Access; 2]>,
     /// The point-decompression hint of the author's key, if the author has a single key.
     hint: KeyHint,
     signers: Signers,
@@ -415,6 +457,15 @@ pub(crate) fn signers_record(signers: &[SignerRecord]) -> Hash {
             hash::digest(TAG_SIGNERS, &records)
         }
     }
+}
+
+/// Computes [`signers_record`] for several lists at a time.
+fn signers_records<'a>(lists: impl Iterator<Item = &'a [SignerRecord]> + Clone) -> Vec<Hash> {
+    let pairs = lists.clone().filter_map(|it| <&[SignerRecord; 2]>::try_from(it).ok());
+    let pairs = pairs.map(|[author, party]| (author.record, party.record));
+    let mut pairs = hash::digests_of(TAG_SIGNERS, pairs).into_iter();
+    let record = |list: &[SignerRecord]| if list.len() == 2 { pairs.next() } else { None };
+    lists.clone().map(record).zip(lists).map(|(it, of)| it.unwrap_or_else(|| signers_record(of))).collect()
 }
 
 impl State {
@@ -492,10 +543,15 @@ impl State {
     }
 }
 
+/// Returns the root of each transaction's batch, if it has a batch signature.
+fn batch_roots<'a>(all: impl Iterator<Item = &'a PreparedTransaction>) -> Vec<Option<Hash>> {
+    batch_signature::roots(all.map(|it| (it.id, it.transaction.signatures.first())))
+}
+
 /// Validates the number and order of the signatures and appends the verifications to run to
 /// `checks`. With several signers, key indexes are consecutive: the author's keys first, then each
 /// party's. Each signer must provide exactly as many signatures as its threshold. If the first
-/// is of a [batch](kanjo_types::batch_signature), all sign its root.
+/// is of a [batch](kanjo_types::batch_signature), all sign its `root`.
 ///
 /// # Errors
 /// [`Refusal::SignatureCount`], [`Refusal::SignatureOrder`], [`Refusal::UnknownKey`], or
@@ -503,6 +559,7 @@ impl State {
 fn collect_checks(
     signers: &[Access],
     prepared: &PreparedTransaction,
+    root: Option<Hash>,
     checks: &mut Vec<SignatureCheck>,
 ) -> Result<(), RefusalError> {
     let (SignedTransaction { body, signatures }, id) = (&prepared.transaction, prepared.id);
@@ -525,7 +582,8 @@ fn collect_checks(
         {
             let key = guaranteed(keys.get(usize::from(signature.key) - offset), "it is in range");
             let check = if position == 0 && signature.is_batched() {
-                let check = signature.batch_check(key, id).filter(|_| body.version >= SECOND);
+                let check = root.filter(|_| body.version >= SECOND);
+                let check = check.and_then(|root| signature.batch_check(key, root));
                 let reason = "no path of a batch, or the transaction's version is below 2";
                 check.inspect(|it| signed = it.digest).ok_or_else(|| bad_assertion(0, reason))?
             } else {
@@ -579,6 +637,8 @@ pub struct SignatureMismatch {
     pub refused: RefusalError,
     /// The transaction, kept so that it can be checked again just before execution.
     pub prepared: PreparedTransaction,
+    /// The [digest](AuthorKeys::record) of the keys that were looked up, if there were any.
+    pub record: Option<Hash>,
 }
 
 /// A list of transactions, each with the keys that must have signed it.
@@ -609,22 +669,26 @@ struct VerificationResults {
     /// For each transaction, the range of its signatures in `valid`.
     ranges: IntoIter<Result<Range<usize>, RefusalError>>,
     valid: Vec<bool>,
+    /// The digest of the signers' records, for each transaction whose signers are known.
+    records: IntoIter<Hash>,
 }
 
 impl VerificationResults {
     fn new(lists: Vec<VerificationBatch>) -> Self {
         let count = lists.iter().map(Vec::len).sum();
         let (mut checks, mut hints) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        let list = |(prepared, keys): &(PreparedTransaction, Option<AuthorKeys>)| {
+        let list = |((prepared, keys), root): (&(PreparedTransaction, Option<AuthorKeys>), _)| {
             let (keys, start) = (keys.as_ref().ok_or_else(unknown_author)?, checks.len());
-            collect_checks(&keys.access, prepared, &mut checks)
+            collect_checks(&keys.access, prepared, root, &mut checks)
                 .inspect_err(|_| checks.truncate(start))?;
             hints.extend(keys.hint());
             hints.resize(checks.len(), KeyHint::default());
             Ok(start..checks.len())
         };
         let mut ranges = Vec::with_capacity(count);
-        ranges.extend(lists.iter().flatten().map(list));
+        let all = lists.iter().flatten();
+        ranges.extend(all.clone().zip(batch_roots(all.clone().map(|it| &it.0))).map(list));
+        let records = signers_records(all.filter_map(|it| Some(it.1.as_ref()?.signers())));
         let valid = signature::verify_batch_with_hints(&checks, &hints);
         assert_eq!(valid.len(), checks.len(), "every signature has a result");
         Self {
@@ -632,6 +696,7 @@ impl VerificationResults {
             lists: lists.into_iter(),
             ranges: ranges.into_iter(),
             valid,
+            records: records.into_iter(),
         }
     }
 }
@@ -651,11 +716,10 @@ impl Iterator for VerificationResults {
             }
         });
         let (prepared, keys) = self.list.next()?;
-        Some(match checked.and_then(|()| keys.ok_or_else(unknown_author)) {
-            Ok(AuthorKeys { signers, generation, .. }) => {
-                Ok(VerifiedTransaction { prepared, signers, generation, headers: Vec::new() })
-            }
-            Err(refused) => Err(Box::new(SignatureMismatch { refused, prepared })),
+        let record = keys.as_ref().and_then(|_| self.records.next());
+        Some(match checked.and_then(|()| keys.zip(record).ok_or_else(unknown_author)) {
+            Ok((keys, record)) => Ok(VerifiedTransaction::new(prepared, keys, record)),
+            Err(refused) => Err(Box::new(SignatureMismatch { refused, prepared, record })),
         })
     }
 
@@ -686,8 +750,8 @@ pub fn verify_one(
     let keys = keys.ok_or_else(unknown_author)?;
     verify_again(&prepared, &keys)?;
     check_proofs(&prepared)?;
-    let AuthorKeys { signers, generation, .. } = keys;
-    Ok(VerifiedTransaction { prepared, signers, generation, headers: Vec::new() })
+    let record = keys.record();
+    Ok(VerifiedTransaction::new(prepared, keys, record))
 }
 
 /// Verifies the signatures of one transaction again, for use when a signer's keys changed between
@@ -700,7 +764,8 @@ pub(crate) fn verify_again(
     keys: &AuthorKeys,
 ) -> Result<(), RefusalError> {
     let mut checks = Vec::new();
-    collect_checks(&keys.access, prepared, &mut checks)?;
+    let root = batch_roots(std::iter::once(prepared)).pop().flatten();
+    collect_checks(&keys.access, prepared, root, &mut checks)?;
     let bad = checks
         .iter()
         .position(|check| !signature::verify(&check.key, &check.digest, &check.signature));

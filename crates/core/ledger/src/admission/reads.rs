@@ -29,8 +29,9 @@ fn parts_of_payment(body: &TransactionBody) -> Option<([StateKey; 2], Option<&Op
         .then(|| ([(*from, *token), (*to, *token)], label.first()))
 }
 
-pub(super) fn external_id_of_payment(body: &TransactionBody) -> Option<RowKey> {
-    external_id_of(parts_of_payment(body)?.1?, body.author)
+/// Returns the external id of a payment.
+pub(super) fn id_of_payment(body: &TransactionBody) -> Option<&str> {
+    parts_of_payment(body)?.1?.as_label()?.1.external_id
 }
 
 /// Returns the key of the external id that an operation of `author` assigns.
@@ -55,7 +56,7 @@ impl PreparedTransaction {
 
     pub(crate) fn payment(&self) -> Option<Payment<'_>> {
         let (states, _) = parts_of_payment(&self.transaction.body)?;
-        let payment = Payment { states, external_id: self.external_id.as_deref() };
+        let payment = Payment { states, external_id: self.external_id.as_ref() };
         (self.raw.len() <= FREE_PAYMENT_BYTES).then_some(payment)
     }
 }
@@ -132,7 +133,7 @@ impl State {
         prefetch: &mut Prefetch,
     ) {
         let Some((target, _)) = operation.as_label() else { return };
-        let known = transaction.external_id.as_deref().copied();
+        let known = transaction.external_id;
         let key = known.or_else(|| external_id_of(operation, transaction.transaction.body.author));
         if let Some(key) = &key {
             self.auxiliary(Table::ExternalIds).prefetch(key, prefetch);
@@ -151,7 +152,9 @@ impl State {
     /// Loads what admitting a few hundred transactions will read into the CPU cache.
     pub fn warm(&self, transactions: &[&PreparedTransaction]) {
         let transactions = transactions.iter().copied();
-        self.users().warm(transactions.clone().map(|it| it.transaction.body.author));
+        let bodies = transactions.clone().map(|it| &it.transaction.body);
+        // A custodian is the author of many, and its customer is then the first party.
+        self.users().warm(bodies.map(|it| it.parties().first().copied().unwrap_or(it.author)));
         self.warm_payments(transactions);
     }
 
@@ -161,6 +164,7 @@ impl State {
         transactions: impl Iterator<Item = &'a PreparedTransaction> + Clone,
     ) {
         self.windows.warm(transactions.clone().map(|it| (it.id_key(), it.fingerprint())));
+        self.auxiliary(Table::ExternalIds).warm(transactions.clone().filter_map(|it| it.external_id));
         self.states().warm(transactions.filter_map(|it| Some(it.payment()?.states)).flatten());
     }
 }

@@ -5,7 +5,7 @@
 //! must equal the leader's, including the header, so none of the leader's results is trusted.
 
 use crate::admission::{
-    AuthorKeys, PreparedTransaction, SignatureMismatch, Undecoded, VerificationBatch,
+    AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, Undecoded, VerificationBatch,
     VerifiedTransaction, decode_light, prepare, verify_lists, verify_one,
 };
 use crate::execute::Ledger;
@@ -151,17 +151,22 @@ impl DecodedBlock {
         let mut submitted = Vec::new();
         while rest.peek().is_some() {
             let (positions, raws): (Vec<u32>, Vec<Bytes>) = rest.by_ref().take(CHUNK_LEN).unzip();
-            let mut chunk = Vec::with_capacity(raws.len());
-            for (position, decoded) in positions.into_iter().zip(decode_light(raws, chain)) {
-                let prepared = match decoded {
-                    Ok(decoded) => decoded.check(),
+            let (mut chunk, mut light) = (Vec::with_capacity(raws.len()), Vec::new());
+            let decoded = positions.into_iter().zip(decode_light(raws, chain));
+            let decoded = decoded.filter_map(|(position, decoded)| {
+                let decoded = match decoded {
+                    Ok(decoded) => Ok(decoded),
                     Err(Undecoded::Refused(refused)) => Err(refused),
                     Err(Undecoded::Heavy(raw)) => {
                         let slot = system.get_mut(position as usize);
                         *guaranteed(slot, "each transaction has a position") = Some(raw);
-                        continue;
+                        return None;
                     }
                 };
+                light.push(position);
+                Some(decoded)
+            });
+            for (prepared, position) in DecodedTransaction::check_all(decoded).into_iter().zip(light) {
                 chunk.push((prepared.map_err(|refused| invalid(position, refused))?, None));
             }
             look_up(&mut chunk);

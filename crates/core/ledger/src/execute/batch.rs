@@ -19,7 +19,8 @@
 
 use crate::admission::{Payment, VerifiedTransaction};
 use crate::execute::{Attempt, Ledger};
-use crate::state::rows::StateRow;
+use crate::state::rows::{AuxiliaryRow, StateRow};
+use crate::state::table::Placement;
 use crate::state::{BlockContext, State};
 use crate::transaction::commit::{TransactionParts, result_of};
 use crate::transaction::write_set::WriteSet;
@@ -27,7 +28,7 @@ use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Posting, hash_all_journals};
 use kanjo_types::record::auxiliary::TermsRecord;
-use kanjo_types::record::{Record, RowKey, SpentState, TransactionRecord};
+use kanjo_types::record::{Record, RowKey, SpentState, Table, TransactionRecord, WalletStateRecord};
 use kanjo_types::stored::{Entry, Location, Row};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Amount, Hash, UserId};
@@ -94,33 +95,29 @@ fn set_hash(entry: &mut Entry, hash: Hash) {
 }
 
 /// Makes each version of a fee receiver's state follow the one before it, instead of the committed
-/// one. Hashes those versions, and the transaction records that spend them.
+/// one. Hashes those versions, and the transaction records that spend them. With `blinds`, it blinds
+/// the spent state of the receiver.
 fn link_fees(entries: &mut [Entry], blinds: bool) {
-    let mut newest = SmallVec::<[(Row, Location); 1]>::new();
+    let mut newest = SmallVec::<[(WalletStateRecord, Hash, Location); 1]>::new();
     for entry in entries.iter_mut().filter(|entry| has_fee(entry)) {
         let at = location(entry);
         let fee = guaranteed(entry.stored_postings.first(), "a fee has a posting").amount;
         let row = guaranteed(entry.rows.last_mut(), "the receiver's state is the last row");
         let Record::WalletState(state) = &mut row.record else { unreachable!("it is a state") };
-        let is_same = |(row, _): &(Row, _)| row.state().is_some_and(|it| it.key() == state.key());
-        if let Some((before, before_at)) =
-            newest.iter().position(is_same).map(|it| newest.remove(it))
-        {
-            let previous = guaranteed(before.state(), "it is a state");
+        let same = newest.iter().position(|(other, ..)| other.key() == state.key());
+        if let Some((previous, hash, previous_at)) = same.map(|it| newest.remove(it)) {
             state.balance =
                 guaranteed(previous.balance.checked_add(fee), "no balance can overflow");
-            (state.version, state.previous) = (previous.version + 1, before.hash);
-            row.previous_at = before_at;
+            (state.version, state.previous) = (previous.version + 1, hash);
+            row.previous_at = previous_at;
             let spent = guaranteed(entry.record.spent.last_mut(), "the receiver's is spent last");
-            *spent = SpentState { state: before.hash, transaction: previous.transaction };
+            *spent = SpentState { state: hash, transaction: previous.transaction };
         }
-        if blinds {
-            entry.record.spent.iter_mut().for_each(SpentState::blind);
-        }
+        entry.record.spent.last_mut().filter(|_| blinds).into_iter().for_each(SpentState::blind);
         set_hash(entry, entry.record.hash());
         let row = guaranteed(entry.rows.last_mut(), "the receiver's state is the last row");
         row.hash = row.record.hash();
-        newest.push((row.clone(), at));
+        newest.extend(row.state().map(|state| (state.clone(), row.hash, at)));
     }
 }
 
@@ -128,11 +125,13 @@ fn link_fees(entries: &mut [Entry], blinds: bool) {
 /// entries must be in order of position, and their journals must be hashed. With `blinds`, it first
 /// blinds their spent states.
 pub(super) fn hash_records(entries: &mut [Entry], blinds: bool) {
-    link_fees(entries, blinds);
     if blinds {
-        let without_fee = entries.iter_mut().filter(|entry| !has_fee(entry));
-        without_fee.flat_map(|entry| &mut entry.record.spent).for_each(SpentState::blind);
+        SpentState::blind_all(entries.iter_mut().flat_map(|entry| {
+            let known = entry.record.spent.len() - usize::from(has_fee(entry));
+            entry.record.spent.iter_mut().take(known)
+        }));
     }
+    link_fees(entries, blinds);
     let records = entries.iter().filter(|entry| !has_fee(entry)).map(|entry| &entry.record);
     let hashes = TransactionRecord::hashes(records);
     let without_fee = entries.iter_mut().filter(|entry| !has_fee(entry));
@@ -176,7 +175,7 @@ impl Ledger {
         let mut batch = PaymentBatch::with_capacity(payments.len());
         let mut admissions = SmallVec::<[_; BATCH_MAX]>::new();
         let (mut next, mut failed_author) = (position, None);
-        for transaction in payments {
+        for transaction in payments.iter().copied() {
             if self.is_block_full() || failed_author.is_some() {
                 break;
             }
@@ -196,8 +195,9 @@ impl Ledger {
         }
         let mut entries = batch.hash_journals();
         hash_records(&mut entries, self.state.blinds_spent_states(block));
-        for entry in &entries {
-            self.state.install_external_id(entry);
+        let admitted = payments.iter().zip(&admissions).filter(|(_, it)| it.is_ok());
+        for (entry, (transaction, _)) in entries.iter().zip(admitted) {
+            self.state.install_external_id(entry, transaction);
             self.state.install_states(entry);
         }
         if let (Some(author), Some(entry)) = (failed_author, entries.last_mut()) {
@@ -287,9 +287,12 @@ impl State {
 
     /// Installs the external id of a hashed payment. It takes the next slot, so this must be done
     /// in order of position.
-    pub(super) fn install_external_id(&mut self, entry: &Entry) {
-        if let Some(row) = entry.rows.first().filter(|row| row.state().is_none()) {
-            self.install(row, location(entry), entry.record.time_ms);
+    pub(super) fn install_external_id(&mut self, entry: &Entry, of: &VerifiedTransaction) {
+        let row = entry.rows.first().filter(|row| row.state().is_none());
+        if let Some((Row { record, hash, .. }, key)) = row.zip(of.prepared().external_id) {
+            let (at, time_ms) = (location(entry).into(), entry.record.time_ms);
+            let row = AuxiliaryRow::new(key, record.clone(), *hash, at, time_ms);
+            self.place_auxiliary(Table::ExternalIds, row, Placement::Latest);
         }
     }
 

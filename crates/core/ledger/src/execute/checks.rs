@@ -181,7 +181,7 @@ impl State {
     ) -> Result<Hash, RefusalError> {
         let checked = transaction.signers();
         if self.are_signers_current(transaction) {
-            return Ok(signers_record(checked));
+            return Ok(transaction.signers_record);
         }
         let prepared = transaction.prepared();
         let keys = self.author_keys(prepared.transaction()).ok_or_else(unknown_author)?;

@@ -212,7 +212,7 @@ impl Ledger {
                 self.state.charge_failure(block, &mut entry, author, charge);
                 prepared.fingerprint().inspect(|key| self.state.windows.set_failure(key, &entry));
             } else {
-                self.state.install_external_id(&entry);
+                self.state.install_external_id(&entry, candidate.transaction);
             }
             Ok(entry)
         };
@@ -301,7 +301,8 @@ impl State {
         threads: &dyn SubChainThreads,
     ) -> Vec<Executed> {
         let has_fees = wave.iter().any(|it| it.candidate.footprint.has_fee);
-        let is_shared = wave.len() >= threads.transfers_min();
+        // A fee doubles the work of a payment, and its waves are short.
+        let is_shared = wave.len() * if has_fees { 2 } else { 1 } >= threads.transfers_min();
         let task = |payments| SubChainTask {
             state: self,
             block,

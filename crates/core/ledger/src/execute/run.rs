@@ -10,6 +10,7 @@ use crate::transaction::write_set::WriteSet;
 use crate::transaction::{Context, Transaction};
 use crate::work;
 use kanjo_types::Operation;
+use kanjo_types::fast_path::FastPath;
 use kanjo_types::outcome::ResultCode;
 
 /// Number of operations whose wallet states are looked up in one batch.
@@ -31,6 +32,7 @@ impl State {
         let context = Context { block, id: prepared.id(), author, parties, headers };
         let mut tx = Transaction::begin(self, writes, context);
         tx.restriction = restriction;
+        tx.external_id = prepared.external_id.filter(|_| FastPath::SimpleTransfers.enter());
         tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
         let mut failure = None;
         for (number, operation) in (0u32..).zip(&body.operations) {

@@ -108,7 +108,7 @@ impl State {
         }
     }
 
-    fn place_auxiliary(&mut self, table: record::Table, row: AuxiliaryRow, placement: Placement) {
+    pub(crate) fn place_auxiliary(&mut self, table: record::Table, row: AuxiliaryRow, placement: Placement) {
         let (height, new) = (Location::from(row.at).height, Self::derived_from(table, &row));
         let protocol = self.committed().protocol(BlockContext { height, time_ms: self.time_ms });
         let placement = match placement {

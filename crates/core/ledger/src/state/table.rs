@@ -12,7 +12,7 @@ mod partition;
 pub(crate) use partition::PartitionHead;
 
 use crate::state::past::PastRows;
-use kanjo_cache::{OrderedMap, Pool, Prefetch, Value, Visitor};
+use kanjo_cache::{Pool, Prefetch, Value, Visitor};
 use kanjo_proof::state::{Leaf, LeafUpdate};
 use kanjo_types::Hash;
 use kanjo_types::invariant::guaranteed;
@@ -196,10 +196,10 @@ impl<R: Row> Table<R> {
         self.partition(key.partition()).inspect(|it| it.prefetch_new(key, prefetch));
     }
 
-    /// Loads a few dozen rows into the CPU cache; see [`Cache::warm`].
+    /// Loads a few dozen rows into the CPU cache; see [`kanjo_cache::Cache::warm`].
     pub(crate) fn warm(&self, keys: impl Iterator<Item = R::Key>) {
-        let place = |key: RowKey| Some((&self.partition(key.partition())?.linked, key.0.0));
-        OrderedMap::warm(keys.filter_map(|key| place(R::row_key(&key))));
+        let place = |key: RowKey| Some((self.partition(key.partition())?, key));
+        Partition::warm(self.table, keys.filter_map(|key| place(R::row_key(&key))));
     }
 
     /// Returns the row at `slot`.

@@ -110,7 +110,7 @@ struct Expiry<const N: usize, V: Value>(Vec<Cache<N, Expiring<V>>>);
 impl<const N: usize, V: Value> Expiry<N, V> {
     fn new(pool: &Pool, map: u8, stored_until_ms: Option<u64>) -> Self {
         let space = |partition| Space::new(Kind::Expiring, map, partition);
-        let part = |it| Cache::new(pool, space(it), stored_until_ms).transient();
+        let part = |it| Cache::new(pool, space(it), stored_until_ms);
         Self(partitions().map(part).collect())
     }
 

@@ -36,6 +36,7 @@ use kanjo_expression::WorkBudget;
 use kanjo_types::money::Grant;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::DURATION_MAX_MS;
+use kanjo_types::record::RowKey;
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Access, ChainId, Date, Hash, TransactionId, UserId};
 use std::cell::RefCell;
@@ -80,6 +81,8 @@ pub(crate) struct Transaction<'a> {
     first_with_hidden_funds: Option<u32>,
     /// Whether usage is counted but not limited, because another ledger has admitted it.
     pub ignores_quotas: bool,
+    /// The key of the external id, if this is a payment and admission has computed that.
+    pub external_id: Option<RowKey>,
     /// Present if the transaction is unsigned and will be discarded.
     pub dry_run: Option<&'a RefCell<DryRunNotes>>,
     /// Present if the client that makes contract calls may not read every wallet.
@@ -104,6 +107,7 @@ impl<'a> Transaction<'a> {
             is_date_approved: false,
             first_with_hidden_funds: None,
             ignores_quotas: false,
+            external_id: None,
             dry_run: None,
             restriction: None,
             tracer: None,

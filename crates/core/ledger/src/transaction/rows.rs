@@ -161,6 +161,11 @@ impl Transaction<'_> {
     pub(crate) fn put(&mut self, record: impl Into<Record>) {
         let record = record.into();
         let (table, key) = guaranteed(record.table_and_key(), "a rule puts only rows of tables");
+        self.put_at(table, key, record);
+    }
+
+    /// Works like [`Transaction::put`], for a record whose key is known.
+    pub(crate) fn put_at(&mut self, table: Table, key: RowKey, record: Record) {
         let cost = Cost::of(&record);
         self.writes.weight = self.writes.weight.saturating_add(cost.weight);
         self.work().add(work::of_record(cost.bytes));

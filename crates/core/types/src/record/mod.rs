@@ -200,6 +200,13 @@ impl SpentState {
     pub fn blind(&mut self) {
         self.state = hash::digest(TAG_SPENT, &[&self.state.0]);
     }
+
+    /// [Blinds](Self::blind) several at a time.
+    pub fn blind_all<'a>(all: impl Iterator<Item = &'a mut Self>) {
+        let all = Vec::from_iter(all);
+        let blinded = hash::digests_of(TAG_SPENT, all.iter().map(|it| it.state));
+        all.into_iter().zip(blinded).for_each(|(spent, blinded)| spent.state = blinded);
+    }
 }
 
 impl StateExtra {

@@ -832,9 +832,20 @@ impl TransactionBody {
     /// operations, without the deadlines and the evidence that a client derives anew each time.
     #[must_use]
     pub fn content_digest(&self) -> ShortDigest {
+        first_16(hash::digest_of(TAG_CONTENT, &self.content()))
+    }
+
+    /// Computes [`Self::content_digest`] for several bodies at a time.
+    pub fn content_digests<'a>(
+        bodies: impl Iterator<Item = &'a Self>,
+    ) -> impl Iterator<Item = ShortDigest> {
+        hash::digests_of(TAG_CONTENT, bodies.map(Self::content)).into_iter().map(first_16)
+    }
+
+    fn content(&self) -> Vec<Operation> {
         let mut operations = self.operations.clone();
         operations.iter_mut().for_each(Operation::clear_volatile);
-        first_16(hash::digest_of(TAG_CONTENT, &operations))
+        operations
     }
 
     /// Signs the body with a single key, at key position 0.

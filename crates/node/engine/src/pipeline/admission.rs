@@ -36,7 +36,7 @@ use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_replica::pipeline::shedding::Shedder;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
-use kanjo_types::{ChainId, Hash};
+use kanjo_types::ChainId;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -185,8 +185,6 @@ pub struct AdmissionContext {
 /// The jobs whose keys are looked up together; one part of a signature batch.
 struct LookupGroup {
     to_verify: VerificationBatch,
-    /// For each transaction, the hash of the record that holds its keys.
-    records: Vec<Option<Hash>>,
 }
 
 /// A transaction's refusal before verification, or `None` if it is in the signature batch.
@@ -238,15 +236,11 @@ impl LookupGroup {
             let keys = ledger.author_keys(item.transaction());
             cost_alone += keys.as_ref().map_or(0, AuthorKeys::unbatched_cost);
             cost_alone += PROOF_COST * item.proofs();
-            self.records.push(keys.as_ref().map(AuthorKeys::record));
             self.to_verify.push((item, keys));
             None
         };
         let early_refusals = items.into_iter().map(take).collect();
-        budget.spend(cost_alone).map(|()| early_refusals).inspect_err(|_| {
-            self.to_verify.truncate(before);
-            self.records.truncate(before);
-        })
+        budget.spend(cost_alone).map(|()| early_refusals).inspect_err(|_| self.to_verify.truncate(before))
     }
 }
 
@@ -317,7 +311,7 @@ fn prepare_all(
     }
     let keys: usize = decoded.iter().flatten().map(DecodedTransaction::keys).sum();
     budget.spend(keys / KEYS_PER_COST)?;
-    Ok(decoded.into_iter().map(|decoded| decoded?.check()).collect())
+    Ok(DecodedTransaction::check_all(decoded.into_iter()))
 }
 
 /// Returns the refusal of a transaction for which there is no memory, and counts it for the alerts.
@@ -360,7 +354,7 @@ fn finish(job: Job, items: Vec<Item>, memory: Option<Permit>) -> CheckedJob {
 /// Verifies several jobs as one batch. In the fast lane, expensive jobs are returned unchecked.
 fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<CheckedJob, Job>> {
     let mut budget = Budget(if lane == Lane::Fast { SLOW_JOB_COST } else { usize::MAX });
-    let (mut lists, mut records, mut looked_up) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut lists, mut looked_up) = (Vec::new(), Vec::new());
     let mut jobs = jobs.into_iter();
     // Work on a few hundred transactions at a time: they fit in the CPU cache and amortize the wait
     // for the ledger lock.
@@ -375,7 +369,6 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
         }
         let mut group = LookupGroup {
             to_verify: Vec::with_capacity(count),
-            records: Vec::with_capacity(count),
         };
         let now_ms = context.reader.block_time_ms().ok();
         let all = prepared.iter().filter_map(|(items, ..)| items.as_ref().ok()).flatten().flatten();
@@ -387,10 +380,8 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             looked_up.push((job, early_refusals, memory));
         }
         lists.push(group.to_verify);
-        records.extend(group.records);
     }
-    let verified = verify_lists(lists).zip(records);
-    let mut verified = verified.map(|(checked, record)| Item::new(checked, record));
+    let mut verified = verify_lists(lists).map(Item::new);
     let complete = |(job, early_refusals, memory): (Job, Result<Vec<EarlyRefusal>, _>, _)| {
         let early_refusals = match early_refusals {
             Ok(early_refusals) => early_refusals,

@@ -65,14 +65,15 @@ fn assign_external_id(
     external_id: &str,
     subject: LabelSubject,
 ) -> OperationResult {
-    let key = RowKey::external_id(subject.kind(), external_id, namespace);
+    let derived = || RowKey::external_id(subject.kind(), external_id, namespace);
+    let key = tx.external_id.unwrap_or_else(derived);
     if let Some(Record::ExternalId(old)) = tx.auxiliary_record(Table::ExternalIds, key) {
         let is_same = old.subject == subject || are_one_refund(tx, old.subject, subject);
         return if is_same { Ok(()) } else { Err(ResultCode::ExternalIdTaken) };
     }
     let (external_id, links) = (external_id.to_owned(), Links::default());
     let record = ExternalIdRecord { namespace, external_id, links, subject };
-    tx.put(record);
+    tx.put_at(Table::ExternalIds, key, record.into());
     Ok(())
 }
 

@@ -139,6 +139,15 @@ impl<R: Row> Partition<R> {
         })
     }
 
+    /// Loads a few dozen rows of `table`, each in its own partition, into the CPU cache.
+    pub(super) fn warm<'a>(table: Table, keys: impl Iterator<Item = (&'a Self, RowKey)>) {
+        if table == runs::TABLE {
+            HashedMap::warm(keys.filter_map(|(it, key)| Some((it.by_key.as_deref()?, key.0.0))));
+        } else {
+            OrderedMap::warm(keys.map(|(it, key)| (&it.linked, key.0.0)));
+        }
+    }
+
     /// Names to a prefetch what linking a row with `key` will read.
     pub(super) fn prefetch_new(&self, key: RowKey, prefetch: &mut Prefetch) {
         self.linked.prefetch_new(&key.0.0, prefetch);
