@@ -399,6 +399,12 @@ impl Prefetch {
         self.wanted.is_empty()
     }
 
+    /// Returns the number of reads that are wanted.
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.wanted.len()
+    }
+
     /// Performs the reads, and returns whether there were any.
     pub fn read(&mut self) -> bool {
         let Some(storage) = self.storage.as_ref().filter(|_| !self.is_empty()) else {

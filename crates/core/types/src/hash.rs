@@ -216,7 +216,7 @@ pub fn digests_of_parts<'a, const N: usize>(
 #[must_use]
 pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) -> Vec<Hash> {
     let mut values = values.peekable();
-    let capacity = values.peek().map_or(0, |_| 32 * STACK_BUFFER_BYTES);
+    let capacity = values.peek().map_or(0, |_| 64 * STACK_BUFFER_BYTES);
     let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(capacity));
     let mut ends = SmallVec::<[usize; BATCH_VALUES_MAX]>::new();
     while values.peek().is_some() {

@@ -255,7 +255,10 @@ impl HashedStore {
         let salt = self.next_salt.fetch_add(1 << 40 | 1, Ordering::Relaxed);
         let path = run_path(&self.dir, salt);
         let file = fs::File::create_new(&path)?;
-        Ok(NewRun { writer: Writer::new(file, salt), path: tempfile::TempPath::try_from_path(path)? })
+        Ok(NewRun {
+            writer: Writer::new(file, salt),
+            path: tempfile::TempPath::try_from_path(path)?,
+        })
     }
 
     /// Atomically and durably adds the newest run, and sets the record.

@@ -3240,7 +3240,7 @@ class StatePath:
     partition: int  # Partition of the row: 0 … 63.
     slot: int  # Slot of the leaf. Slot 0 is the bound leaf; rows take 1, 2, … in order of creation.
     leaves: int  # Number of leaves in the partition, including the bound leaf: 1 … 2³².
-    siblings: List[Hash]  # BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first.
+    siblings: List[Hash]  # BLAKE3 sibling digests up to the root of the partition's tree, one per level, lowest first. If the partition has sorted runs, their digest follows, or in a lower bound their opening.
     partitions: List[Hash]  # RFC 6962 path of the partition root among the 4,096 of all tables, lowest first: 12 hashes.
 
 @dataclass(frozen=True, kw_only=True, slots=True)

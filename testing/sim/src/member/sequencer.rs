@@ -6,7 +6,6 @@ use crate::time::{Rt, monotonic, ms, sleep, timeout};
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use kanjo_api::SubmitOutcome;
-use kanjo_ledger::admission::AuthorKeys;
 use kanjo_ledger::{Ledger, SubChainTask, SubChainThreads, prepare, verify};
 use kanjo_replica::pipeline::UNFINALIZED_BYTES_MIN;
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
@@ -85,10 +84,10 @@ impl Member {
         let ledger = prefetch(&self.ledger, std::iter::once(&prepared), limits);
         precheck(&ledger, now_ms, &prepared)?;
         let keys = ledger.author_keys(prepared.transaction());
-        let (record, cost) = (keys.as_ref().map(AuthorKeys::record), estimate_us(&prepared));
+        let cost = estimate_us(&prepared);
         let batch = vec![(prepared, keys)];
         let Some(checked) = verify(batch).pop() else { unreachable!("one result per transaction") };
-        Ok((Item::new(checked, record), cost))
+        Ok((Item::new(checked), cost))
     }
 }
 

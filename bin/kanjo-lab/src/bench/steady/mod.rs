@@ -14,7 +14,7 @@ use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::format::{bytes, per_second};
-use kanjo_cli_kit::output::text::grouped;
+use kanjo_cli_kit::output::text::{grouped, note};
 use kanjo_cli_operate::init::GenesisPlan;
 use orders::{Orders, Signing};
 use serde::Serialize;
@@ -118,7 +118,12 @@ fn kanjo(
         // Only a rate that includes the indexing and flushing afterwards could be kept up.
         let after = MetricsSample::fetch_when_idle(&client, &node)?;
         outcome.elapsed = start.elapsed();
-        rounds.push(Round { signing, result: LoadResult::new(&outcome, &before, &after) });
+        let result = LoadResult::new(&outcome, &before, &after);
+        if !ctx.json {
+            let (accounts, round) = (grouped(accounts as u64), rounds.len() + 1);
+            bar.suspend(|| note(&format!("{accounts} accounts, round {round}: {}", result.text())));
+        }
+        rounds.push(Round { signing, result });
     }
     bar.finish_and_clear();
     orders.check(&client)?;

@@ -141,11 +141,16 @@ pub fn prefetch<'a, 't>(
     transactions: impl Iterator<Item = &'t PreparedTransaction>,
     limits: (u64, usize),
 ) -> RwLockReadGuard<'a, Ledger> {
-    let transactions: Vec<_> = transactions.collect();
-    let name = |prefetch: &mut Prefetch| {
+    let mut waiting: Vec<_> = transactions.collect();
+    // Only the transactions that lack something are named again.
+    let mut name = |prefetch: &mut Prefetch| {
         let ledger = ledger.read();
-        ledger.warm(&transactions);
-        transactions.iter().for_each(|it| ledger.predict_reads(it, limits.0, limits.1, prefetch));
+        ledger.warm(&waiting);
+        waiting.retain(|transaction| {
+            let before = prefetch.len();
+            ledger.predict_reads(transaction, limits.0, limits.1, prefetch);
+            prefetch.len() != before
+        });
         ledger
     };
     let mut prefetch = Prefetch::default();

@@ -465,7 +465,12 @@ fn signers_records<'a>(lists: impl Iterator<Item = &'a [SignerRecord]> + Clone) 
     let pairs = pairs.map(|[author, party]| (author.record, party.record));
     let mut pairs = hash::digests_of(TAG_SIGNERS, pairs).into_iter();
     let record = |list: &[SignerRecord]| if list.len() == 2 { pairs.next() } else { None };
-    lists.clone().map(record).zip(lists).map(|(it, of)| it.unwrap_or_else(|| signers_record(of))).collect()
+    lists
+        .clone()
+        .map(record)
+        .zip(lists)
+        .map(|(it, of)| it.unwrap_or_else(|| signers_record(of)))
+        .collect()
 }
 
 impl State {

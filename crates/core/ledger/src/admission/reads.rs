@@ -164,7 +164,8 @@ impl State {
         transactions: impl Iterator<Item = &'a PreparedTransaction> + Clone,
     ) {
         self.windows.warm(transactions.clone().map(|it| (it.id_key(), it.fingerprint())));
-        self.auxiliary(Table::ExternalIds).warm(transactions.clone().filter_map(|it| it.external_id));
+        self.auxiliary(Table::ExternalIds)
+            .warm(transactions.clone().filter_map(|it| it.external_id));
         self.states().warm(transactions.filter_map(|it| Some(it.payment()?.states)).flatten());
     }
 }

@@ -5,8 +5,8 @@
 //! must equal the leader's, including the header, so none of the leader's results is trusted.
 
 use crate::admission::{
-    AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, Undecoded, VerificationBatch,
-    VerifiedTransaction, decode_light, prepare, verify_lists, verify_one,
+    AuthorKeys, DecodedTransaction, PreparedTransaction, SignatureMismatch, Undecoded,
+    VerificationBatch, VerifiedTransaction, decode_light, prepare, verify_lists, verify_one,
 };
 use crate::execute::Ledger;
 use crate::execute::parallel::Parallelism;
@@ -166,7 +166,9 @@ impl DecodedBlock {
                 light.push(position);
                 Some(decoded)
             });
-            for (prepared, position) in DecodedTransaction::check_all(decoded).into_iter().zip(light) {
+            for (prepared, position) in
+                DecodedTransaction::check_all(decoded).into_iter().zip(light)
+            {
                 chunk.push((prepared.map_err(|refused| invalid(position, refused))?, None));
             }
             look_up(&mut chunk);

@@ -28,7 +28,9 @@ use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Posting, hash_all_journals};
 use kanjo_types::record::auxiliary::TermsRecord;
-use kanjo_types::record::{Record, RowKey, SpentState, Table, TransactionRecord, WalletStateRecord};
+use kanjo_types::record::{
+    Record, RowKey, SpentState, Table, TransactionRecord, WalletStateRecord,
+};
 use kanjo_types::stored::{Entry, Location, Row};
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Amount, Hash, UserId};

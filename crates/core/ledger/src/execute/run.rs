@@ -34,10 +34,11 @@ impl State {
         tx.restriction = restriction;
         tx.external_id = prepared.external_id.filter(|_| FastPath::SimpleTransfers.enter());
         tx.work().add(work::of_transaction(prepared.transaction(), prepared.raw().len()));
-        let mut failure = None;
+        let (mut failure, looks_ahead) =
+            (None, body.operations.len() > 2 && !prepared.is_payment());
         for (number, operation) in (0u32..).zip(&body.operations) {
             tx.begin_operation(number);
-            if body.operations.len() > 2 && (number as usize).is_multiple_of(LOOK_AHEAD_MAX) {
+            if looks_ahead && (number as usize).is_multiple_of(LOOK_AHEAD_MAX) {
                 self.look_ahead(body.operations.get(number as usize..).unwrap_or_default());
             }
             if let Err(code) = apply_within_limits(&mut tx, operation) {

@@ -108,8 +108,15 @@ impl State {
         }
     }
 
-    pub(crate) fn place_auxiliary(&mut self, table: record::Table, row: AuxiliaryRow, placement: Placement) {
-        let (height, new) = (Location::from(row.at).height, Self::derived_from(table, &row));
+    pub(crate) fn place_auxiliary(
+        &mut self,
+        table: record::Table,
+        row: AuxiliaryRow,
+        placement: Placement,
+    ) {
+        let height = Location::from(row.at).height;
+        // Every order adds one of these, from which nothing is derived.
+        let new = (table != record::Table::ExternalIds).then(|| Self::derived_from(table, &row));
         let protocol = self.committed().protocol(BlockContext { height, time_ms: self.time_ms });
         let placement = match placement {
             Placement::Latest if runs::is_unlinked(table, protocol) => {
@@ -123,7 +130,9 @@ impl State {
         self.update_relation_indexes(&row.record, placement);
         let change = self.auxiliary_mut(table).put(row, placement);
         let old = change.removed().map(|old| Self::derived_from(table, old));
-        self.replace_derived(old, Some(new));
+        if new.is_some() {
+            self.replace_derived(old, new);
+        }
         if let Change::Retired(..) = &change {
             self.retirement_height = height;
         }

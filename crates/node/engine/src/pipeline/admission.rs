@@ -34,9 +34,9 @@ use kanjo_node_data::query::reader::Reader;
 use kanjo_replica::pipeline::job::{CheckedJob, Item, precheck, prefetch};
 use kanjo_replica::pipeline::run_queue::estimate_us;
 use kanjo_replica::pipeline::shedding::Shedder;
+use kanjo_types::ChainId;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::transaction::{RefusalError, SignedTransaction};
-use kanjo_types::ChainId;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::{Mutex, RwLock};
 use std::sync::Arc;
@@ -240,7 +240,10 @@ impl LookupGroup {
             None
         };
         let early_refusals = items.into_iter().map(take).collect();
-        budget.spend(cost_alone).map(|()| early_refusals).inspect_err(|_| self.to_verify.truncate(before))
+        budget
+            .spend(cost_alone)
+            .map(|()| early_refusals)
+            .inspect_err(|_| self.to_verify.truncate(before))
     }
 }
 
@@ -367,9 +370,7 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             let mut memory = None;
             prepared.push((prepare_all(context, &job, &mut budget, &mut memory), job, memory));
         }
-        let mut group = LookupGroup {
-            to_verify: Vec::with_capacity(count),
-        };
+        let mut group = LookupGroup { to_verify: Vec::with_capacity(count) };
         let now_ms = context.reader.block_time_ms().ok();
         let all = prepared.iter().filter_map(|(items, ..)| items.as_ref().ok()).flatten().flatten();
         let limits = (now_ms.unwrap_or(u64::MAX), UNVERIFIED_OPERATIONS_MAX);

@@ -36,6 +36,7 @@ mod dry_runs;
 mod ethereum;
 mod event_types;
 mod events;
+mod external_ids;
 mod faults;
 mod forward;
 mod hold_changes;

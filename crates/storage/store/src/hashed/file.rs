@@ -246,7 +246,9 @@ impl Writer {
             self.close(height)?;
         }
         self.blocks.resize_with(self.blocks.len().max(height + 1), OpenBlock::default);
-        let Some(OpenBlock { bytes, last_key }) = self.blocks.get_mut(height) else { return Ok(()) };
+        let Some(OpenBlock { bytes, last_key }) = self.blocks.get_mut(height) else {
+            return Ok(());
+        };
         bytes.resize(bytes.len().max(HEAD_BYTES), 0);
         let value_bytes = u32::try_from(value.map_or(0, |it| it.len() + 1));
         bytes.push(key.len().try_into().map_err(io::Error::other)?);
@@ -281,7 +283,10 @@ impl Writer {
         let offset = self.layout.root.to_le_bytes();
         self.push_at(height + 1, (bytes.get(last_key).unwrap_or_default(), Some(&offset)))?;
         bytes.clear();
-        self.blocks.get_mut(height).into_iter().for_each(|it| it.bytes = std::mem::take(&mut bytes));
+        self.blocks
+            .get_mut(height)
+            .into_iter()
+            .for_each(|it| it.bytes = std::mem::take(&mut bytes));
         Ok(())
     }
 

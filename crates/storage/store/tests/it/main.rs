@@ -8,6 +8,7 @@ mod common;
 mod crash_loop;
 mod failing_disk;
 mod format_pinned;
+mod hashed;
 mod index;
 mod log_behaviour;
 mod repair;

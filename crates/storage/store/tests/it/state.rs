@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// The files of a store, by their paths within its directory.
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+pub type Files = BTreeMap<PathBuf, Vec<u8>>;
 
 const KEYS: u8 = 48;
 /// The lowest key that the store does not keep for itself.
@@ -30,7 +30,7 @@ fn open(dir: &Path) -> DiskStore {
 }
 
 /// Writes `changes`. The time of a mark equals its height.
-fn write(store: &dyn StateStore, height: Option<u64>, changes: &Changes) {
+pub fn write(store: &dyn StateStore, height: Option<u64>, changes: &Changes) {
     let mark = height.map(|height| Mark { height, time_ms: height });
     for part in Part::ALL {
         let own = || changes.iter().filter(|(key, _)| Part::of(key) == part);
@@ -62,7 +62,7 @@ fn write_blocks(stores: [&dyn StateStore; 2], heights: std::ops::RangeInclusive<
     }
 }
 
-fn compact(store: &DiskStore) -> Result<(), StoreError> {
+pub fn compact(store: &DiskStore) -> Result<(), StoreError> {
     while store.compact(None)? {}
     Ok(())
 }
@@ -99,7 +99,7 @@ fn assert_equal(store: &dyn StateStore, model: &MemoryStore, context: &str) {
     assert!(failures.is_empty(), "{context}: {failures:?}");
 }
 
-fn files(dir: &Path) -> Files {
+pub fn files(dir: &Path) -> Files {
     let (mut files, mut dirs) = (Files::new(), vec![dir.to_owned()]);
     while let Some(next) = dirs.pop() {
         for path in fs::read_dir(next).unwrap().map(|entry| entry.unwrap().path()) {
@@ -117,10 +117,13 @@ fn names(dir: &Path) -> Vec<PathBuf> {
     files(dir).into_keys().collect()
 }
 
-fn directory_of(files: &Files) -> tempfile::TempDir {
+pub fn directory_of(files: &Files) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
-    for part in ["", "ids", "keys", "external-ids", "slots", "digests"] {
+    for part in ["", "slots", "digests"] {
         fs::create_dir_all(dir.path().join(part).join("tree/tables")).unwrap();
+    }
+    for part in ["ids", "keys", "external-ids"] {
+        fs::create_dir(dir.path().join(part)).unwrap();
     }
     files.iter().for_each(|(path, bytes)| fs::write(dir.path().join(path), bytes).unwrap());
     dir
@@ -349,7 +352,9 @@ fn old_files_and_expired_entries_do_not_pile_up() {
         let expiring = store.scan(&[Kind::Expiring as u8], usize::MAX).unwrap().len();
         assert!((3..20).contains(&expiring), "{expiring} entries");
         let old = Vec::from_iter(
-            names(dir.path()).into_iter().filter(|it| it.iter().any(|it| it == "tables")),
+            names(dir.path())
+                .into_iter()
+                .filter(|it| it.iter().any(|it| it == "tables") || it.extension().is_some()),
         );
         store.clear().unwrap();
         let key = (vec![Kind::Expiring as u8, 1], Some(u64::MAX.to_le_bytes().to_vec()));
