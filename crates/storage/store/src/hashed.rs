@@ -59,20 +59,21 @@ struct Contents {
 
 /// Returns the adjacent runs to merge next, given the sizes of all from the oldest on.
 fn due_merge(sizes: &[u64]) -> Option<Range<usize>> {
-    let sizes = || sizes.iter().map(|size| RUN_BYTES_MIN.max(*size));
-    let mut from_here: u64 = sizes().sum();
-    let first = sizes().position(|own| {
+    // A run of half the largest merge is final, and only those after it are merged.
+    let start = sizes.iter().rposition(|size| *size >= MERGE_BYTES_MAX / 2).map_or(0, |at| at + 1);
+    let sizes = |first| sizes.iter().skip(first).map(|size| RUN_BYTES_MIN.max(*size));
+    let mut from_here: u64 = sizes(start).sum();
+    let is_due = |own: u64| {
         let total = from_here;
         from_here -= own;
-        let is_last_merge = own < MERGE_BYTES_MAX / 2 && total >= MERGE_BYTES_MAX / 2;
-        own < MERGE_BYTES_MAX / 2 && (total >= MERGED_RUNS * own || is_last_merge)
-    })?;
-    let totals = sizes().skip(first).scan(0, |total, own| {
+        total >= own * if total >= MERGE_BYTES_MAX / 2 { 2 } else { MERGED_RUNS }
+    };
+    let first = start + sizes(start).position(is_due)?;
+    let totals = sizes(first).scan(0, |total, own| {
         *total += own;
         Some(*total)
     });
-    let count = totals.take_while(|total| *total <= MERGE_BYTES_MAX).count();
-    (count > 1).then_some(first..first + count)
+    Some(first..first + totals.take_while(|total| *total <= MERGE_BYTES_MAX).count())
 }
 
 /// Passes the entries of `runs` from `key` on to `visit`, in order, for as long as it returns
