@@ -317,7 +317,8 @@ impl HashedStore {
     }
 
     /// Deletes the runs that had expired by `time_ms`, or else makes the merge that is due. Returns
-    /// whether there was either. It gives up if `check_running` fails, and nothing has changed then.
+    /// whether there was either. It gives up if `check_running` fails, and nothing has changed
+    /// then.
     pub(crate) fn compact(
         &self,
         time_ms: u64,

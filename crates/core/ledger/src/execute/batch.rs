@@ -97,8 +97,8 @@ fn set_hash(entry: &mut Entry, hash: Hash) {
 }
 
 /// Makes each version of a fee receiver's state follow the one before it, instead of the committed
-/// one. Hashes those versions, and the transaction records that spend them. With `blinds`, it blinds
-/// the spent state of the receiver.
+/// one. Hashes those versions, and the transaction records that spend them. With `blinds`, it
+/// blinds the spent state of the receiver.
 fn link_fees(entries: &mut [Entry], blinds: bool) {
     let mut newest = SmallVec::<[(WalletStateRecord, Hash, Location); 1]>::new();
     for entry in entries.iter_mut().filter(|entry| has_fee(entry)) {

@@ -68,7 +68,8 @@ pub(crate) enum Placement {
     /// Like `Latest`, but a new row takes the slot of the row with this key.
     Retiring(RowKey),
     /// It takes the next slot, and its leaf names the given key. Nothing is searched, because the
-    /// row is unlinked, or is one of a snapshot, whose links are incomplete until the last is added.
+    /// row is unlinked, or is one of a snapshot, whose links are incomplete until the last is
+    /// added.
     Appended { next: RowKey },
 }
 

@@ -35,7 +35,8 @@ fn proven(cluster: &Cluster, n: usize, path: &str) -> Fact {
     ProofFile::from_json(&proof).expect(&proof).check(&cluster.genesis).expect(path).fact
 }
 
-/// Makes payments until every member has a snapshot with the transaction, and has dropped its block.
+/// Makes payments until every member has a snapshot with the transaction, and has dropped its
+/// block.
 fn fold_into_snapshots(cluster: &mut Cluster, leader: usize, signed: &SignedTransaction) {
     submit(cluster, leader, signed);
     let (height, path) = (cluster.tip(leader).0, format!("/v1/transactions/{}", signed.body.id()));

@@ -5,7 +5,8 @@
 //! entry     key length u8 ‖ value length + 1, or 0 for a removal, u32 ‖ key ‖ value
 //! ```
 //! A block of height 0 has the run's entries. A higher one has, for each block below it, the last
-//! key and the offset. Each block follows its children, so a file is written and merged in one pass.
+//! key and the offset. Each block follows its children, so a file is written and merged in one
+//! pass.
 //!
 //! # Invariants
 //! - A checksum also covers its offset and the run's salt, so an intact block of another place or
