@@ -294,8 +294,8 @@ impl HashedStore {
         fs::File::open(&self.dir)?.sync_all()?;
         path.iter_mut().for_each(|path| path.disable_cleanup(true));
         if let Err(error) = replace_durably(&RealDisk, &self.dir.join(MANIFEST), &bytes) {
-            let is_unlisted = fs::read(self.dir.join(MANIFEST)).is_ok_and(|it| it != bytes);
-            path.iter_mut().for_each(|path| path.disable_cleanup(!is_unlisted));
+            let is_listed = fs::read(self.dir.join(MANIFEST)).is_ok_and(|it| it == bytes);
+            path.iter_mut().for_each(|path| path.disable_cleanup(is_listed));
             return Err(error);
         }
         *self.contents.write() = contents;

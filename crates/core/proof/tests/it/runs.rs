@@ -185,6 +185,32 @@ proptest! {
 }
 
 #[test]
+fn no_change_of_an_opening_hides_a_key_or_panics() {
+    let mut partition = Partition::open(Arc::default());
+    partition.add(700);
+    let (key, bound) = (RowKey(Hash(partition.keys[100])), Leaf::bound(RowKey::MAX).blind());
+    let valid = partition.tree.path_below(TABLE, 0, &(key..=key)).unwrap();
+    let numbers = [0, 1, 63, 64, 511, 512, 513, 699, 1 << 32, u64::MAX];
+    for at in 0..valid.siblings.len() {
+        let with = |change: &dyn Fn(&mut Vec<Hash>)| {
+            let mut path = valid.clone();
+            change(&mut path.siblings);
+            let root = path.root_below(&bound, &(key..=key)).ok().map(|(root, _)| root);
+            assert!(path == valid || root != Some(partition.tree.root()), "word {at}");
+        };
+        with(&|words| words.truncate(at));
+        with(&|words| _ = words.remove(at));
+        with(&|words| words.insert(at, words[at]));
+        with(&|words| words[at].0[31] ^= 1);
+        for number in numbers.map(u64::to_le_bytes) {
+            with(&|words| {
+                words[at].0 = [number, [0; 8], [0; 8], [0; 8]].concat().try_into().unwrap()
+            });
+        }
+    }
+}
+
+#[test]
 fn a_long_merge_survives_crashes_and_frees_its_inputs() {
     let mut partition = Partition::open(Arc::default());
     // A run of 32,768 keys is merged from key 33,345 on, and is due at key 37,440.

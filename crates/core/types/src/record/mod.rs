@@ -26,6 +26,7 @@ use crate::membership::Membership;
 use crate::policy::TokenRules;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 /// Number of tables for which the state root has room.
 pub const TABLES_MAX: usize = 64;
@@ -203,8 +204,11 @@ impl SpentState {
 
     /// [Blinds](Self::blind) several at a time.
     pub fn blind_all<'a>(all: impl Iterator<Item = &'a mut Self>) {
-        let all = Vec::from_iter(all);
-        let blinded = hash::digests_of(TAG_SPENT, all.iter().map(|it| it.state));
+        // Those of a batch of payments need no allocation.
+        let all = SmallVec::<[_; 32]>::from_iter(all);
+        let states = SmallVec::<[&[u8]; 32]>::from_iter(all.iter().map(|it| &it.state.0[..]));
+        let blinded = hash::digests(TAG_SPENT, &states);
+        drop(states);
         all.into_iter().zip(blinded).for_each(|(spent, blinded)| spent.state = blinded);
     }
 }
