@@ -98,6 +98,12 @@ impl KeySignature {
     }
 }
 
+/// Works like [`roots`] for one transaction.
+#[must_use]
+pub fn root(id: TransactionId, first: Option<&KeySignature>) -> Option<Hash> {
+    roots(std::iter::once((id, first))).pop().flatten()
+}
+
 /// Returns the root of each transaction's batch, given its id and its first signature, or `None`
 /// unless that has a well-formed path. All paths are hashed together, level by level.
 #[must_use]

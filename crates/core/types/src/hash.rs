@@ -196,20 +196,13 @@ pub fn digests(tag: Tag, inputs: &[&[u8]]) -> Vec<Hash> {
     sha256_all(tag.0, inputs)
 }
 
-/// Returns the [`digest`] of each list of parts, several at a time.
-#[must_use]
-pub fn digests_of_parts<'a, const N: usize>(
-    tag: Tag,
-    inputs: impl Iterator<Item = [&'a [u8]; N]>,
-) -> Vec<Hash> {
-    /// Parts that are encoded without their lengths.
-    struct Joined<'a, const N: usize>([&'a [u8]; N]);
-    impl<const N: usize> BorshSerialize for Joined<'_, N> {
-        fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
-            self.0.iter().try_for_each(|part| writer.write_all(part))
-        }
+/// Bytes that are encoded without their length. They can only be the end of what is hashed.
+pub(crate) struct Trailing<'a>(pub &'a [u8]);
+
+impl BorshSerialize for Trailing<'_> {
+    fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+        writer.write_all(self.0)
     }
-    digests_of(tag, inputs.map(Joined))
 }
 
 /// Returns the [`digests`] of the canonical encodings of `values`.

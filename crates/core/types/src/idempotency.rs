@@ -2,7 +2,7 @@
 //! `docs/concepts/transactions.md` specifies the rules.
 
 use crate::access::KeySignature;
-use crate::hash::{self, TAG_IDEMPOTENCY};
+use crate::hash::{self, TAG_IDEMPOTENCY, Trailing};
 use crate::id::{UserId, first_16};
 use crate::outcome::ResultCode;
 
@@ -42,18 +42,21 @@ pub fn is_valid_key(key: &str) -> bool {
         && key.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
+fn preimage((author, key): (UserId, &str)) -> (UserId, Trailing<'_>) {
+    (author, Trailing(key.as_bytes()))
+}
+
 /// Returns the digest under which the ledger remembers `author`'s key.
 #[must_use]
 pub fn key_digest(author: UserId, key: &str) -> ShortDigest {
-    first_16(hash::digest(TAG_IDEMPOTENCY, &[&author.0, key.as_bytes()]))
+    first_16(hash::digest_of(TAG_IDEMPOTENCY, &preimage((author, key))))
 }
 
 /// Computes [`key_digest`] for several keys at a time.
 pub fn key_digests<'a>(
-    keys: impl Iterator<Item = (&'a UserId, &'a str)>,
+    keys: impl Iterator<Item = (UserId, &'a str)>,
 ) -> impl Iterator<Item = ShortDigest> {
-    let parts = keys.map(|(author, key)| [&author.0, key.as_bytes()]);
-    hash::digests_of_parts(TAG_IDEMPOTENCY, parts).into_iter().map(first_16)
+    hash::digests_of(TAG_IDEMPOTENCY, keys.map(preimage)).into_iter().map(first_16)
 }
 
 /// Returns `false` if the canonical bytes of a signed transaction certainly hold no idempotency

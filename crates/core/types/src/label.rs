@@ -3,7 +3,7 @@
 
 use crate::codec::read_ascending;
 use crate::field::FieldResult;
-use crate::hash::{self, TAG_EXTERNAL_ID};
+use crate::hash::{self, Hash, TAG_EXTERNAL_ID, Trailing};
 use crate::id::{TransactionId, UserId, WalletId, first_16};
 use crate::outcome::Refusal;
 use crate::row_key::{Links, RowKey};
@@ -175,7 +175,11 @@ impl RowKey {
     /// Returns the key of an external id. The keys of one id in all namespaces are adjacent.
     #[must_use]
     pub fn external_id(kind: LabelKind, external_id: &str, namespace: UserId) -> Self {
-        let digest = hash::digest(TAG_EXTERNAL_ID, &[&[kind as u8], external_id.as_bytes()]);
+        let digest = hash::digest_of(TAG_EXTERNAL_ID, &preimage(kind, external_id));
+        Self::in_namespace(digest, namespace)
+    }
+
+    fn in_namespace(digest: Hash, namespace: UserId) -> Self {
         Self::padded([&first_16(digest), &namespace.0])
     }
 
@@ -183,8 +187,12 @@ impl RowKey {
     pub fn payment_ids<'a>(
         ids: impl Iterator<Item = (&'a str, UserId)> + Clone,
     ) -> impl Iterator<Item = Self> {
-        let parts = ids.clone().map(|(id, _)| [&[LabelKind::Payment as u8], id.as_bytes()]);
-        let digests = hash::digests_of_parts(TAG_EXTERNAL_ID, parts).into_iter().map(first_16);
-        digests.zip(ids).map(|(digest, (_, namespace))| Self::padded([&digest, &namespace.0]))
+        let preimages = ids.clone().map(|(id, _)| preimage(LabelKind::Payment, id));
+        let digests = hash::digests_of(TAG_EXTERNAL_ID, preimages).into_iter();
+        digests.zip(ids).map(|(digest, (_, namespace))| Self::in_namespace(digest, namespace))
     }
+}
+
+fn preimage(kind: LabelKind, external_id: &str) -> (u8, Trailing<'_>) {
+    (kind as u8, Trailing(external_id.as_bytes()))
 }

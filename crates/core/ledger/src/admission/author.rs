@@ -6,7 +6,7 @@
 //! # Invariant
 //! This only refuses. A transaction that passes is decoded and verified like any other.
 
-use super::{bad_signature, unknown_author};
+use super::signatures::{bad_signature, unknown_author};
 use crate::state::State;
 use crate::state::windows::IdKey;
 use borsh::BorshDeserialize;
@@ -90,7 +90,7 @@ impl ClaimedAuthor {
     /// [`Refusal::Expired`] if the transaction has expired at `time_ms`.
     pub fn verify(&self, key: Option<PublicKey>, time_ms: u64) -> Result<(), RefusalError> {
         let first = &self.first_signature;
-        let root = batch_signature::roots([(self.id, Some(first))].into_iter()).pop().flatten();
+        let root = batch_signature::root(self.id, Some(first));
         let is_valid = |key| match root.and_then(|root| first.batch_check(&key, root)) {
             Some(it) => kanjo_types::signature::verify(&it.key, &it.digest, &it.signature),
             None => first.verify(&key, &self.id.0),

@@ -119,9 +119,7 @@ impl State {
         let new = (table != record::Table::ExternalIds).then(|| Self::derived_from(table, &row));
         let protocol = self.committed().protocol(BlockContext { height, time_ms: self.time_ms });
         let placement = match placement {
-            Placement::Latest if runs::is_unlinked(table, protocol) => {
-                Placement::Appended { next: runs::UNLINKED }
-            }
+            Placement::Latest if runs::is_unlinked(table, protocol) => Placement::Unlinked,
             other => other,
         };
         if let Record::Membership(membership) = &row.record {
@@ -161,7 +159,7 @@ impl State {
         placement: Placement,
     ) {
         // The states of a snapshot cannot be searched until all of them are there.
-        let has_earlier = state.version > 1 && !matches!(placement, Placement::Appended { .. });
+        let has_earlier = state.version > 1 && !matches!(placement, Placement::Restored { .. });
         let earlier = has_earlier.then(|| self.states.get(&state.key())).flatten();
         let summary = earlier.map(|row| row.summary);
         let summary = summary.or_else(|| self.wallets.get(&state.wallet).map(WalletRow::summary));

@@ -112,7 +112,7 @@ impl State {
     /// whose leaf names the key `next`. Tables must come in ascending order, and the rows of a
     /// partition in slot order. The caller must [take](State::take_leaves) the leaves.
     pub fn restore(&mut self, record: &Record, at: Location, time_ms: u64, next: RowKey) {
-        self.place(record, record.hash(), at.into(), time_ms, Placement::Appended { next });
+        self.place(record, record.hash(), at.into(), time_ms, Placement::Restored { next });
         self.clear_block_changes();
     }
 }

@@ -247,7 +247,7 @@ impl State {
     /// Updates the indexes for a record version that is about to be installed.
     pub(crate) fn update_relation_indexes(&mut self, record: &Record, placement: Placement) {
         // A snapshot has one version of each row, and cannot be searched until it is complete.
-        let is_restored = matches!(placement, Placement::Appended { .. });
+        let is_restored = matches!(placement, Placement::Restored { .. });
         if let Record::Relation(new) = record {
             let old = (!is_restored).then(|| self.committed().recorded_relation(new.number));
             let old = old.flatten().map(|(old, _)| old.clone());

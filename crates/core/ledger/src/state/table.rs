@@ -13,6 +13,7 @@ pub(crate) use partition::PartitionHead;
 
 use crate::state::past::PastRows;
 use kanjo_cache::{Pool, Prefetch, Value, Visitor};
+use kanjo_proof::runs::UNLINKED;
 use kanjo_proof::state::{Leaf, LeafUpdate};
 use kanjo_types::Hash;
 use kanjo_types::invariant::guaranteed;
@@ -67,10 +68,11 @@ pub(crate) enum Placement {
     Latest,
     /// Like `Latest`, but a new row takes the slot of the row with this key.
     Retiring(RowKey),
-    /// It takes the next slot, and its leaf names the given key. Nothing is searched, because the
-    /// row is unlinked, or is one of a snapshot, whose links are incomplete until the last is
-    /// added.
-    Appended { next: RowKey },
+    /// It is new and [unlinked](kanjo_proof::runs), so it takes the next slot without a search.
+    Unlinked,
+    /// It is a row of a snapshot, and takes the next slot with a leaf that names the given key.
+    /// Nothing is searched, because the links are incomplete until the last row is added.
+    Restored { next: RowKey },
 }
 
 /// One change of a table, with what is needed to undo it.
@@ -259,8 +261,10 @@ impl<R: Row> Table<R> {
         let (table, key) = (self.table, occupant.key);
         let (partition, changed) = self.partition_of(key);
         let end = partition.len() + 1;
-        if let Placement::Appended { next } = placement {
+        if let Placement::Restored { next } = placement {
             partition.append(row, next, changed);
+        } else if let Placement::Unlinked = placement {
+            partition.append(row, UNLINKED, changed);
         } else {
             let mut row = Some(row);
             let mut take = || guaranteed(row.take(), "a version is placed once");

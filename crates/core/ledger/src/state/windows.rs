@@ -16,7 +16,7 @@ use crate::state::rows::PackedLocation;
 use crate::state::{State, partitions};
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_cache::{Cache, Expiring, Kind, Pool, Prefetch, Space, Value, Visitor};
-use kanjo_types::idempotency::{ShortDigest, key_digest, may_have_key, uses_up_key};
+use kanjo_types::idempotency::{ShortDigest, key_digest, key_digests, may_have_key, uses_up_key};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Entry, Location};
@@ -63,6 +63,16 @@ impl Fingerprint {
     pub(crate) fn of(body: &TransactionBody) -> Option<Self> {
         let key = key_digest(body.author, body.idempotency_key.as_deref()?);
         Some(Self { key, content: body.content_digest() })
+    }
+
+    /// Computes the fingerprints of those `bodies` that have a key, several at a time.
+    pub(crate) fn of_all<'a>(
+        bodies: impl Iterator<Item = &'a TransactionBody> + Clone,
+    ) -> Vec<Self> {
+        let keyed = bodies.filter_map(|body| Some((body, body.idempotency_key.as_deref()?)));
+        let keys = key_digests(keyed.clone().map(|(body, key)| (body.author, key)));
+        let contents = TransactionBody::content_digests(keyed.map(|(body, _)| body));
+        keys.zip(contents).map(|(key, content)| Self { key, content }).collect()
     }
 }
 

@@ -7,6 +7,7 @@
 mod books;
 mod codes;
 pub mod common;
+mod digests;
 mod ecdsa;
 mod encoding;
 mod json;

@@ -182,11 +182,6 @@ pub struct AdmissionContext {
     pub metrics: Arc<Metrics>,
 }
 
-/// The jobs whose keys are looked up together; one part of a signature batch.
-struct LookupGroup {
-    to_verify: VerificationBatch,
-}
-
 /// A transaction's refusal before verification, or `None` if it is in the signature batch.
 type EarlyRefusal = Option<RefusalError>;
 
@@ -207,44 +202,39 @@ impl Budget {
     }
 }
 
-impl LookupGroup {
-    /// Looks up a job's keys and adds its transactions, unless they exceed the budget.
-    fn add(
-        &mut self,
-        ledger: &Ledger,
-        reserve: &DiskReserve,
-        now_ms: Option<u64>,
-        items: Vec<Result<PreparedTransaction, RefusalError>>,
-        budget: &mut Budget,
-    ) -> Result<Vec<EarlyRefusal>, TooExpensive> {
-        let (before, mut cost_alone) = (self.to_verify.len(), 0);
-        let take = |item: Result<PreparedTransaction, RefusalError>| {
-            let item = match item {
-                Ok(item) => item,
-                Err(refused) => return Some(refused),
-            };
-            if let Err(refused) = precheck(ledger, now_ms, &item) {
-                return Some(refused);
-            }
-            // A repeat writes nothing, and its client must learn that it was paid.
-            let is_repeat = || now_ms.and_then(|it| ledger.first_outcome(&item, it)).is_some();
-            if let Err(refused) = reserve.check(&item.transaction().body)
-                && !is_repeat()
-            {
-                return Some(refused);
-            }
-            let keys = ledger.author_keys(item.transaction());
-            cost_alone += keys.as_ref().map_or(0, AuthorKeys::unbatched_cost);
-            cost_alone += PROOF_COST * item.proofs();
-            self.to_verify.push((item, keys));
-            None
+/// Looks up a job's keys and adds its transactions to `to_verify`, unless they exceed the budget.
+fn look_up(
+    to_verify: &mut VerificationBatch,
+    ledger: &Ledger,
+    reserve: &DiskReserve,
+    now_ms: Option<u64>,
+    items: Vec<Result<PreparedTransaction, RefusalError>>,
+    budget: &mut Budget,
+) -> Result<Vec<EarlyRefusal>, TooExpensive> {
+    let (before, mut cost_alone) = (to_verify.len(), 0);
+    let take = |item: Result<PreparedTransaction, RefusalError>| {
+        let item = match item {
+            Ok(item) => item,
+            Err(refused) => return Some(refused),
         };
-        let early_refusals = items.into_iter().map(take).collect();
-        budget
-            .spend(cost_alone)
-            .map(|()| early_refusals)
-            .inspect_err(|_| self.to_verify.truncate(before))
-    }
+        if let Err(refused) = precheck(ledger, now_ms, &item) {
+            return Some(refused);
+        }
+        // A repeat writes nothing, and its client must learn that it was paid.
+        let is_repeat = || now_ms.and_then(|it| ledger.first_outcome(&item, it)).is_some();
+        if let Err(refused) = reserve.check(&item.transaction().body)
+            && !is_repeat()
+        {
+            return Some(refused);
+        }
+        let keys = ledger.author_keys(item.transaction());
+        cost_alone += keys.as_ref().map_or(0, AuthorKeys::unbatched_cost);
+        cost_alone += PROOF_COST * item.proofs();
+        to_verify.push((item, keys));
+        None
+    };
+    let early_refusals = items.into_iter().map(take).collect();
+    budget.spend(cost_alone).map(|()| early_refusals).inspect_err(|_| to_verify.truncate(before))
 }
 
 /// Like [`decode_light`], but also refuses the heavy transactions that their authors have not
@@ -370,17 +360,18 @@ fn check(context: &AdmissionContext, jobs: Vec<Job>, lane: Lane) -> Vec<Result<C
             let mut memory = None;
             prepared.push((prepare_all(context, &job, &mut budget, &mut memory), job, memory));
         }
-        let mut group = LookupGroup { to_verify: Vec::with_capacity(count) };
+        let mut to_verify = Vec::with_capacity(count);
         let now_ms = context.reader.block_time_ms().ok();
         let all = prepared.iter().filter_map(|(items, ..)| items.as_ref().ok()).flatten().flatten();
         let limits = (now_ms.unwrap_or(u64::MAX), UNVERIFIED_OPERATIONS_MAX);
         let ledger = prefetch(&context.ledger, all, limits);
         for (items, job, memory) in prepared {
-            let early_refusals = items
-                .and_then(|items| group.add(&ledger, &context.reserve, now_ms, items, &mut budget));
+            let early_refusals = items.and_then(|items| {
+                look_up(&mut to_verify, &ledger, &context.reserve, now_ms, items, &mut budget)
+            });
             looked_up.push((job, early_refusals, memory));
         }
-        lists.push(group.to_verify);
+        lists.push(to_verify);
     }
     let mut verified = verify_lists(lists).map(Item::new);
     let complete = |(job, early_refusals, memory): (Job, Result<Vec<EarlyRefusal>, _>, _)| {
