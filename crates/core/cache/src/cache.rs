@@ -8,7 +8,7 @@
 //! - Each key in `anchors` has a value in memory.
 
 use crate::space::Space;
-use crate::storage::{Flush, Pool, Prefetch, SHARE_UNIT, Shard, Source, encode};
+use crate::storage::{Flush, Pool, Prefetch, SHARE_UNIT, Shard, Source, encode, order_of};
 use crate::store::{Pair, Read, Search, Sink, StoreError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use elsa::sync::FrozenMap;
@@ -31,7 +31,8 @@ pub trait Value: Clone + BorshSerialize + BorshDeserialize + Send + Sync + 'stat
         0
     }
 
-    /// Returns the last ledger time at which the value counts, in milliseconds.
+    /// Returns the last ledger time at which a [hashed map](crate::HashedMap) counts the value, in
+    /// milliseconds.
     fn expires_ms(&self) -> u64 {
         u64::MAX
     }
@@ -62,26 +63,6 @@ impl Value for Vec<u8> {
     }
 }
 
-/// A value that is absent after a time. Its space must be of [`Kind::Expiring`](crate::Kind), and
-/// no later value of its key may expire earlier.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Expiring<V> {
-    /// The last ledger time at which the value counts, in milliseconds.
-    pub expires_ms: u64,
-    /// The value.
-    pub value: V,
-}
-
-impl<V: Value> Value for Expiring<V> {
-    fn heap_bytes(&self) -> usize {
-        self.value.heap_bytes()
-    }
-
-    fn expires_ms(&self) -> u64 {
-        self.expires_ms
-    }
-}
-
 pub(crate) struct Entry<const N: usize, V> {
     pub key: [u8; N],
     /// `None` if the key is known to be absent.
@@ -107,20 +88,13 @@ impl<const N: usize, V: Value> Entry<N, V> {
     fn bytes(&self) -> usize {
         2 * size_of::<Self>() + self.value.as_ref().map_or(0, V::heap_bytes)
     }
-
-    fn has_expired(&self, time_ms: u64) -> bool {
-        self.value.as_ref().is_some_and(|value| value.expires_ms() < time_ms)
-    }
 }
 
 type Entries<const N: usize, V> = HashTable<Entry<N, V>>;
 
 impl<const N: usize, V: Value> Source for Entries<N, V> {
-    fn write(&self, space: Space, time_ms: u64, sink: &mut Sink<'_>) -> Result<(), StoreError> {
-        // The first bytes almost always decide the order, and a copy of them is faster to compare.
-        let prefix = |key: &[u8]| key.iter().take(8).fold(0, |all, it| all << 8 | u64::from(*it));
-        let live = self.iter().filter(|entry| !entry.has_expired(time_ms));
-        let mut sorted: Vec<_> = live.map(|entry| (prefix(&entry.key), entry)).collect();
+    fn write(&self, space: Space, _: u64, sink: &mut Sink<'_>) -> Result<(), StoreError> {
+        let mut sorted: Vec<_> = self.iter().map(|entry| (order_of(&entry.key), entry)).collect();
         sorted.sort_unstable_by(|a, b| a.0.cmp(&b.0).then_with(|| a.1.key.cmp(&b.1.key)));
         let (mut key, mut bytes) = (space.key(&[0; N]), Vec::new());
         for (_, entry) in sorted {
@@ -159,11 +133,8 @@ pub struct Cache<const N: usize, V: Value> {
     is_transient: bool,
     /// Whether an entry has had to be evicted.
     has_evicted: bool,
-    /// The latest expiry of a value that may be in the store but not in memory.
-    uncached_until_ms: Option<u64>,
-    /// The time of the last flush, if `clean` may hold values that had expired by then.
-    purge_before_ms: Option<u64>,
-    has_expiring_values: bool,
+    /// Whether the store may have a value that is not in memory.
+    has_uncached: bool,
     /// The bytes of `dirty`, `frozen` and `clean`, and of `dirty` alone.
     bytes: usize,
     dirty_bytes: usize,
@@ -175,10 +146,9 @@ pub struct Cache<const N: usize, V: Value> {
 }
 
 impl<const N: usize, V: Value> Cache<N, V> {
-    /// Opens the map in `space`. No value in the store expires after `stored_until_ms`, which is
-    /// `None` if there is none, and `u64::MAX` if they do not expire.
+    /// Opens the map in `space`.
     #[must_use]
-    pub fn new(pool: &Pool, space: Space, stored_until_ms: Option<u64>) -> Self {
+    pub fn new(pool: &Pool, space: Space) -> Self {
         Self {
             pool: pool.clone(),
             space,
@@ -190,9 +160,7 @@ impl<const N: usize, V: Value> Cache<N, V> {
             values: 0,
             is_transient: false,
             has_evicted: false,
-            uncached_until_ms: stored_until_ms,
-            purge_before_ms: None,
-            has_expiring_values: false,
+            has_uncached: true,
             bytes: 0,
             dirty_bytes: 0,
             reported: (0, 0),
@@ -202,10 +170,18 @@ impl<const N: usize, V: Value> Cache<N, V> {
         }
     }
 
+    /// Opens the map in a `space` that the store has nothing in, and so reads nothing until it has
+    /// evicted an entry.
+    #[must_use]
+    pub fn empty(pool: &Pool, space: Space) -> Self {
+        let mut cache = Self::new(pool, space);
+        cache.has_uncached = false;
+        cache
+    }
+
     /// Marks the entries as ones that are written once and seldom read again, such as ids. Having
     /// all of them in memory saves the read of each new key, but having some saves nothing. So from
     /// the first eviction on, they are dropped when they are flushed, and displace nothing else.
-    /// Those of a [hashed part](crate::Part::is_hashed) always are, because it saves that read too.
     #[must_use]
     pub fn transient(mut self) -> Self {
         self.is_transient = true;
@@ -278,20 +254,14 @@ impl<const N: usize, V: Value> Cache<N, V> {
         })
     }
 
-    /// Returns the entry of `key` if that is known without the store, as of ledger time `time_ms`.
+    /// Returns the value of `key` if that is known without the store.
     #[inline]
-    fn known(&self, key: &[u8; N], time_ms: u64) -> Option<Option<&V>> {
+    fn known(&self, key: &[u8; N]) -> Option<Option<&V>> {
         match self.find(key) {
             Some(entry) => Some(entry.value.as_ref()),
-            None if self.uncached_until_ms < Some(time_ms) => Some(None),
-            None if !self.may_be_stored(key) => Some(None),
+            None if !self.has_uncached => Some(None),
             None => Some(self.recall(key)?.value.as_ref()),
         }
-    }
-
-    fn may_be_stored(&self, key: &[u8; N]) -> bool {
-        let store = self.pool.storage.store();
-        !self.space.part().is_hashed() || self.space.with_key(key, |key| store.may_have(key))
     }
 
     fn request(&self, key: &[u8; N]) -> Read {
@@ -308,17 +278,16 @@ impl<const N: usize, V: Value> Cache<N, V> {
         self.take_result(key, self.pool.storage.read(1, |store| store.read(&self.request(key))))
     }
 
-    /// Returns the value of `key`, unless it has expired before ledger time `time_ms`.
+    /// Returns the value of `key`.
     #[inline]
-    pub fn get_at(&self, key: &[u8; N], time_ms: u64) -> Option<&V> {
-        let value = self.known(key, time_ms).unwrap_or_else(|| self.load(key));
-        value.filter(|value| value.expires_ms() >= time_ms)
+    pub fn get(&self, key: &[u8; N]) -> Option<&V> {
+        self.known(key).unwrap_or_else(|| self.load(key))
     }
 
     /// Returns the value of a key that must have one. The store is damaged if it has none.
     #[inline]
     pub fn existing(&self, key: &[u8; N]) -> &V {
-        self.get_at(key, 0).unwrap_or_else(|| self.lost())
+        self.get(key).unwrap_or_else(|| self.lost())
     }
 
     /// Works like [`Cache::existing`], but does not cache what it reads.
@@ -335,30 +304,34 @@ impl<const N: usize, V: Value> Cache<N, V> {
         self.pool.storage.fail(StoreError::damaged(format!("an entry of {:?} is lost", self.space)))
     }
 
-    /// Names `key` to a [`Prefetch`] for a look-up at ledger time `time_ms`, and returns its value,
-    /// which may have expired, once that is known.
+    /// Names `key` to a [`Prefetch`] for a look-up, and returns its result once that is known.
     #[inline]
-    pub fn prefetch(
-        &self,
-        key: &[u8; N],
-        time_ms: u64,
-        prefetch: &mut Prefetch,
-    ) -> Option<Option<&V>> {
-        self.known(key, time_ms).or_else(|| {
+    pub fn prefetch(&self, key: &[u8; N], prefetch: &mut Prefetch) -> Option<Option<&V>> {
+        self.known(key).or_else(|| {
             let found = prefetch.exchange(&self.pool.storage, self.request(key))?;
             Some(self.take_result(key, found))
         })
     }
 
-    /// Returns the keys whose changes may not be in the store yet.
-    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = [u8; N]> {
-        let frozen = self.frozen.iter().flat_map(|it| it.entries.iter());
-        self.dirty.iter().chain(frozen).map(|entry| entry.key)
+    /// Forgets what was read of `key`, which is changed elsewhere.
+    #[inline]
+    pub(crate) fn discard(&mut self, key: &[u8; N]) {
+        self.settle();
+        if !self.clean.is_empty()
+            && let Ok(found) = self.clean.find_entry(self.pool.hash(key), |it| it.key == *key)
+        {
+            let (entry, _) = found.remove();
+            self.forget(&entry);
+        }
     }
 
     /// Accounts for a change of all entries' bytes, and of the dirty ones'.
     #[inline]
-    fn account(&mut self, (old, new): (usize, usize), (old_dirty, new_dirty): (usize, usize)) {
+    pub(crate) fn account(
+        &mut self,
+        (old, new): (usize, usize),
+        (old_dirty, new_dirty): (usize, usize),
+    ) {
         self.bytes = self.bytes + new - old;
         self.dirty_bytes = self.dirty_bytes + new_dirty - old_dirty;
         // An atomic addition waits for all earlier writes, so small changes are collected.
@@ -369,7 +342,7 @@ impl<const N: usize, V: Value> Cache<N, V> {
         }
     }
 
-    fn report(&mut self) {
+    pub(crate) fn report(&mut self) {
         let (bytes, dirty) = std::mem::replace(&mut self.reported, (self.bytes, self.dirty_bytes));
         // The sums wrap, so that one addition serves for both directions.
         self.pool.account.bytes.fetch_add(self.bytes.wrapping_sub(bytes), Relaxed);
@@ -424,7 +397,6 @@ impl<const N: usize, V: Value> Cache<N, V> {
     #[inline]
     pub fn set(&mut self, key: &[u8; N], value: Option<V>) {
         self.settle();
-        self.has_expiring_values |= value.as_ref().is_some_and(|it| it.expires_ms() < u64::MAX);
         self.values += u64::from(value.is_some());
         let old = self.change(key, |old| std::mem::replace(old, value));
         self.values -= u64::from(old.is_some());
@@ -453,7 +425,7 @@ impl<const N: usize, V: Value> Cache<N, V> {
     fn thaw(&mut self, count: &mut usize) {
         let Some(Frozen { entries, is_durable }) = self.frozen.take() else { return };
         let (mut entries, is_written) = (Arc::unwrap_or_clone(entries), is_durable.load(Acquire));
-        let is_dropped = self.space.part().is_hashed() || self.is_transient && self.has_evicted;
+        let is_dropped = self.is_transient && self.has_evicted;
         for entry in entries.extract_if(|_| true).take(*count) {
             *count -= 1;
             let hash = self.pool.hash(&entry.key);
@@ -476,8 +448,8 @@ impl<const N: usize, V: Value> Cache<N, V> {
     /// Accounts for the newest entry of a key, which has left the memory.
     fn forget(&mut self, entry: &Entry<N, V>) {
         self.account((entry.bytes(), 0), (0, 0));
-        if let Some(value) = &entry.value {
-            self.uncached_until_ms = self.uncached_until_ms.max(Some(value.expires_ms()));
+        if entry.value.is_some() {
+            self.has_uncached = true;
             self.values -= 1;
             self.anchors.remove(&entry.key);
         }
@@ -501,7 +473,6 @@ impl<const N: usize, V: Value> Shard for Cache<N, V> {
     fn freeze(&mut self, flush: &mut Flush) {
         self.settle();
         self.thaw(&mut { usize::MAX });
-        self.purge_before_ms = self.has_expiring_values.then(|| flush.time_ms());
         if !self.dirty.is_empty() {
             self.account((0, 0), (self.dirty_bytes, 0));
             self.report();
@@ -519,17 +490,7 @@ impl<const N: usize, V: Value> Shard for Cache<N, V> {
             }
             self.thaw(entries);
         }
-        if let Some(time_ms) = self.purge_before_ms.take_if(|_| *entries > 0) {
-            // Inspecting an entry is several times faster than moving it.
-            *entries = entries.saturating_sub(self.clean.len() / 8);
-            let mut clean = std::mem::take(&mut self.clean);
-            // A block may be rolled back, and these values count in an earlier one. So they are
-            // forgotten like any other.
-            clean.extract_if(|it| it.has_expired(time_ms)).for_each(|it| self.forget(&it));
-            self.clean = clean;
-            self.shrink();
-        }
-        self.frozen.is_some() || self.purge_before_ms.is_some()
+        self.frozen.is_some()
     }
 
     fn evict(&mut self, share: usize) -> bool {

@@ -19,7 +19,8 @@
 //! | `memory` | a store in memory, for the simulator and for tests |
 //! | `storage` | a store with the budgets of its caches; flushes and prefetches |
 //! | `cache` | a cached map |
-//! | `hashed` | a cached map that can be scanned |
+//! | `buffer` | changes in their stored form |
+//! | `hashed` | a cached map for ids, which are seldom read again |
 //! | `ordered` | a cached map that is linked in key order |
 //! | `tests` | the caches against a plain map |
 //!
@@ -29,6 +30,7 @@
 //! - A changed entry stays in memory until a flush that holds it is durable.
 #![forbid(unsafe_code)]
 
+mod buffer;
 mod cache;
 mod hashed;
 mod memory;
@@ -37,8 +39,8 @@ mod space;
 mod storage;
 mod store;
 
-pub use cache::{Cache, Expiring, Value};
-pub use hashed::HashedMap;
+pub use cache::{Cache, Value};
+pub use hashed::{Expiring, HashedMap};
 pub use memory::MemoryStore;
 pub use ordered::{Head, Link, OrderedMap};
 pub use space::{Kind, Part, Space, expiry_ms, has_expired, position_of};

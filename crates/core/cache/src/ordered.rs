@@ -81,7 +81,7 @@ impl<const N: usize, V: Value> OrderedMap<N, V> {
     /// Opens the map in `space`.
     #[must_use]
     pub fn new(pool: &Pool, space: Space, head: Head<N>) -> Self {
-        Self { cache: Cache::new(pool, space, Some(u64::MAX)), head }
+        Self { cache: Cache::new(pool, space), head }
     }
 
     /// See [`Cache::transient`].

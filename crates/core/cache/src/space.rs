@@ -108,7 +108,11 @@ impl Space {
     }
 
     /// Calls `read` with the store's key for `key`, without an allocation.
-    pub(crate) fn with_key<const N: usize, T>(self, key: &[u8; N], read: impl Fn(&[u8]) -> T) -> T {
+    pub(crate) fn with_key<const N: usize, T>(
+        self,
+        key: &[u8; N],
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> T {
         let mut stored = SmallVec::<[u8; 64]>::from_slice(&self.0);
         stored.extend_from_slice(key);
         read(&stored)

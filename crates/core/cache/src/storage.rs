@@ -287,6 +287,12 @@ impl Pool {
     }
 }
 
+/// Returns the first bytes of a key as a number. They almost always decide the order, and a copy of
+/// them is faster to compare.
+pub(crate) fn order_of(key: &[u8]) -> u64 {
+    key.iter().take(8).fold(0, |all, it| all << 8 | u64::from(*it))
+}
+
 /// The frozen entries of one space.
 pub(crate) trait Source: Send + Sync {
     /// Passes the entries that have not expired before `time_ms` to `sink`, in key order.
@@ -325,7 +331,7 @@ impl Flush {
         self.mark
     }
 
-    pub(crate) fn time_ms(&self) -> u64 {
+    fn time_ms(&self) -> u64 {
         self.mark.map_or(0, |mark| mark.time_ms)
     }
 

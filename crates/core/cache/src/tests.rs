@@ -141,23 +141,25 @@ proptest! {
         bytes in prop_oneof![Just(0usize), 0..3_000usize],
     ) {
         let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(bytes));
-        let open = |is_empty| HashedMap::<1, u32>::new(&storage.rows(), Kind::Rows.into(), is_empty);
+        let open = |is_empty: bool| {
+            HashedMap::<1, u32>::new(&storage.rows(), Kind::Rows.into(), (!is_empty).then_some(u64::MAX))
+        };
         let (mut map, mut model, mut durable) = (open(true), Model::new(), Model::new());
         let (mut flush, mut prefetch) = (None::<(Flush, Model)>, None);
         for step in steps {
             match step {
                 Step::Put(key, value) => {
-                    map.set(&[key], Some(value));
+                    map.set(&[key], Some(&value));
                     model.insert([key], value);
                 }
                 Step::Remove(key) => {
                     map.set(&[key], None);
                     model.remove(&[key]);
                 }
-                Step::Read(key) => prop_assert_eq!(map.get(&[key]), model.get(&[key])),
+                Step::Read(key) => prop_assert_eq!(map.get_at(&[key], 0), model.get(&[key])),
                 Step::Scan(key) => {
                     let expected = model.range([key]..).map(|(key, value)| (*key, *value));
-                    prop_assert!(map.scan(&[key]).map(|(key, value)| (key, *value)).eq(expected));
+                    prop_assert!(map.scan(&[key]).eq(expected));
                 }
                 Step::Freeze if flush.is_none() => {
                     let (flush, _) = flush.insert((Flush::new(&storage, None), model.clone()));
@@ -179,17 +181,27 @@ proptest! {
                 }
                 Step::BeginPrefetch(key) => {
                     let mut reads = Prefetch::default();
-                    map.prefetch(&[key], &mut reads);
+                    map.prefetch(&[key], 0, &mut reads);
                     prefetch = reads.read().then_some((key, reads));
                 }
                 Step::EndPrefetch => {
                     if let Some((key, mut reads)) = prefetch.take() {
-                        map.prefetch(&[key], &mut reads);
-                        prop_assert_eq!(map.get(&[key]), model.get(&[key]));
+                        map.prefetch(&[key], 0, &mut reads);
+                        prop_assert_eq!(map.get_at(&[key], 0), model.get(&[key]));
                     }
                 }
             }
         }
+        drop(flush);
+        let mut flush = Flush::new(&storage, None);
+        map.freeze(&mut flush);
+        flush.write().unwrap();
+        prop_assert!(open(false).scan(&[0]).eq(model));
+        storage.rows().trim(|visit| visit(&mut map));
+        prop_assert!(storage.usage().bytes <= bytes);
+        map.set(&[0], Some(&0));
+        drop(map);
+        prop_assert_eq!((storage.usage().bytes, storage.usage().dirty_bytes), (0, 0));
     }
 }
 
@@ -250,16 +262,17 @@ fn a_value_is_absent_after_its_expiry_wherever_it_is() {
     for bytes in [0, usize::MAX] {
         let store = Arc::new(MemoryStore::default());
         let storage = Storage::new(store.clone(), Budget::of(bytes));
-        let mut cache = Cache::<1, _>::new(&storage.rows(), Kind::Expiring.into(), None);
-        cache.set(&[1], Some(Expiring { expires_ms: 10, value: () }));
+        let mut cache = HashedMap::<1, _>::new(&storage.rows(), Kind::Expiring.into(), None);
+        cache.set(&[1], Some(&Expiring { expires_ms: 10, value: () }));
         for time_ms in [10, 11] {
             let mut flush = Flush::new(&storage, Some(Mark { height: 1, time_ms }));
             cache.freeze(&mut flush);
             flush.write().unwrap();
             storage.rows().trim(|visit| visit(&mut cache));
+            assert!(time_ms > 10 || storage.usage().bytes == 0, "a flush releases the value");
             assert_eq!(cache.get_at(&[1], time_ms).is_some(), time_ms == 10);
         }
-        assert_eq!((store.entries().len(), storage.usage().bytes), (0, 0));
+        assert_eq!(store.entries(), []);
     }
 }
 
@@ -267,7 +280,7 @@ fn a_value_is_absent_after_its_expiry_wherever_it_is() {
 fn transient_entries_displace_no_others() {
     let storage = Storage::new(Arc::new(MemoryStore::default()), Budget::of(12_000));
     let mut rows = open(&storage);
-    let mut ids = Cache::<2, ()>::new(&storage.rows(), Kind::Expiring.into(), None).transient();
+    let mut ids = Cache::<2, ()>::empty(&storage.rows(), Kind::Slots.into()).transient();
     (0..20).for_each(|key| _ = rows.insert([key], 0));
     let mut reads_per_round = Vec::new();
     for round in 0..200 {

@@ -29,7 +29,7 @@ impl HistoryTree {
     #[must_use]
     pub fn open(storage: &Arc<Storage>, len_max: u64) -> Self {
         let len = storage.record_of::<u64>(Kind::HistoryHead).unwrap_or(0).min(len_max);
-        let nodes = Cache::new(&storage.trees(), Kind::History.into(), Some(u64::MAX));
+        let nodes = Cache::new(&storage.trees(), Kind::History.into());
         let edge = guaranteed(Stored(&nodes, len).frontier(len), "the tree has this many leaves");
         Self { nodes, edge }
     }

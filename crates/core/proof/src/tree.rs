@@ -119,7 +119,7 @@ impl Tree {
     /// Makes the groups of tree `(table, partition)` available.
     pub(crate) fn open(&mut self, pool: &Pool, (table, partition): (Table, u16)) {
         let space = Space::new(Kind::Groups, table as u8, partition);
-        self.groups.get_or_insert_with(|| Box::new(Cache::new(pool, space, Some(u64::MAX))));
+        self.groups.get_or_insert_with(|| Box::new(Cache::new(pool, space)));
         if table == runs::TABLE {
             let open = || Box::new(Runs::open(pool, (table, partition), Default::default()));
             self.runs.get_or_insert_with(open);
@@ -172,7 +172,7 @@ impl Tree {
         for tier in 0..=self.summary.top() {
             let group = slot >> (STEP * (tier + 1));
             if self.summary.has_group(tier, group) {
-                self.groups().prefetch(&group_key(tier, group), 0, prefetch);
+                self.groups().prefetch(&group_key(tier, group), prefetch);
             }
         }
     }

@@ -14,6 +14,9 @@ use kanjo_types::stored::{
 /// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
 /// block.
 const HEAD_RESERVE: usize = 1_024;
+/// What a payment takes besides its transaction, for each of its rows, in bytes. An estimate that is
+/// too low costs a copy too.
+const ROW_BYTES: usize = 128;
 
 /// An encoded block without its head.
 pub(crate) struct EncodedBody(Vec<u8>);
@@ -21,7 +24,9 @@ pub(crate) struct EncodedBody(Vec<u8>);
 impl EncodedBody {
     /// Encodes the entries of a locally produced block.
     pub(crate) fn encode(entries: &[Entry], mut visit: impl FnMut(&[Entry])) -> (Self, Roots) {
-        let mut bytes = Vec::with_capacity(HEAD_RESERVE + 448 * entries.len());
+        let estimate = |entry: &Entry| entry.raw.len() + ROW_BYTES * entry.rows.len().max(1);
+        let mut bytes =
+            Vec::with_capacity(HEAD_RESERVE + entries.iter().map(estimate).sum::<usize>());
         bytes.resize(HEAD_RESERVE, 0);
         let roots = roots_with_visitor(entries, |chunk| {
             chunk.iter().for_each(|entry| append_entry(entry, &mut bytes));

@@ -133,6 +133,9 @@ impl NeedsRecheck {
 /// The longest chain of reads that depend on each other: a balance that turns out to be new, its
 /// wallet, and the entry of that wallet's owner in an index.
 const PREFETCH_ROUNDS: usize = 3;
+/// The number of transactions whose rows are loaded into the CPU cache together. Each row is on a
+/// page of its own, and the CPU keeps the addresses of about a thousand pages.
+const WARMED_MAX: usize = 32;
 
 /// Reads from the state store what `transactions` will need, and returns a read lock on the ledger.
 /// No lock is held while the disk works. For `limits`, see [`kanjo_ledger::State::predict_reads`].
@@ -145,12 +148,16 @@ pub fn prefetch<'a, 't>(
     // Only the transactions that lack something are named again.
     let mut name = |prefetch: &mut Prefetch| {
         let ledger = ledger.read();
-        ledger.warm(&waiting);
-        waiting.retain(|transaction| {
-            let before = prefetch.len();
-            ledger.predict_reads(transaction, limits.0, limits.1, prefetch);
-            prefetch.len() != before
-        });
+        let mut lacking = Vec::new();
+        for transactions in waiting.chunks(WARMED_MAX) {
+            ledger.warm(transactions);
+            lacking.extend(transactions.iter().copied().filter(|transaction| {
+                let before = prefetch.len();
+                ledger.predict_reads(transaction, limits.0, limits.1, prefetch);
+                prefetch.len() != before
+            }));
+        }
+        waiting = lacking;
         ledger
     };
     let mut prefetch = Prefetch::default();

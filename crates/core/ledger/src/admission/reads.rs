@@ -149,7 +149,7 @@ impl State {
         self.auxiliary(Table::Labels).prefetch_new(&RowKey::label(subject), prefetch);
     }
 
-    /// Loads what admitting a few hundred transactions will read into the CPU cache.
+    /// Loads what admitting a few dozen transactions will read into the CPU cache.
     pub fn warm(&self, transactions: &[&PreparedTransaction]) {
         let transactions = transactions.iter().copied();
         let bodies = transactions.clone().map(|it| &it.transaction.body);

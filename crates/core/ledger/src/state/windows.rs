@@ -15,7 +15,7 @@
 use crate::state::rows::PackedLocation;
 use crate::state::{State, partitions};
 use borsh::{BorshDeserialize, BorshSerialize};
-use kanjo_cache::{Cache, Expiring, Kind, Pool, Prefetch, Space, Value, Visitor};
+use kanjo_cache::{Expiring, HashedMap, Kind, Pool, Prefetch, Space, Value, Visitor};
 use kanjo_types::idempotency::{ShortDigest, key_digest, key_digests, may_have_key, uses_up_key};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::record::RowKey;
@@ -115,12 +115,12 @@ impl KeyRecord {
 }
 
 /// A map in 64 parts, so that no hash table becomes so large that growing it delays a block.
-struct Expiry<const N: usize, V: Value>(Vec<Cache<N, Expiring<V>>>);
+struct Expiry<const N: usize, V: Value>(Vec<HashedMap<N, Expiring<V>>>);
 
 impl<const N: usize, V: Value> Expiry<N, V> {
     fn new(pool: &Pool, map: u8, stored_until_ms: Option<u64>) -> Self {
         let space = |partition| Space::new(Kind::Expiring, map, partition);
-        let part = |it| Cache::new(pool, space(it), stored_until_ms);
+        let part = |it| HashedMap::new(pool, space(it), stored_until_ms);
         Self(partitions().map(part).collect())
     }
 
@@ -128,7 +128,7 @@ impl<const N: usize, V: Value> Expiry<N, V> {
         RowKey::item(*guaranteed(key.first_chunk(), "a key starts with an id")).partition().into()
     }
 
-    fn part(&self, key: &[u8; N]) -> &Cache<N, Expiring<V>> {
+    fn part(&self, key: &[u8; N]) -> &HashedMap<N, Expiring<V>> {
         guaranteed(self.0.get(Self::index(key)), "a partition has six bits")
     }
 
@@ -137,7 +137,8 @@ impl<const N: usize, V: Value> Expiry<N, V> {
     }
 
     fn set(&mut self, key: &[u8; N], value: Option<Expiring<V>>) {
-        guaranteed(self.0.get_mut(Self::index(key)), "a partition has six bits").set(key, value);
+        let part = guaranteed(self.0.get_mut(Self::index(key)), "a partition has six bits");
+        part.set(key, value.as_ref());
     }
 
     /// Sets a value, and records in `undo` the one that counted at its time.
@@ -160,7 +161,7 @@ type Undo<const N: usize, V> = Vec<([u8; N], Option<Expiring<V>>)>;
 pub(crate) struct WindowsUndo {
     /// An id is recorded only while it is valid, so it replaces nothing.
     ids: Vec<[u8; 24]>,
-    keys: Undo<16, Box<KeyRecord>>,
+    keys: Undo<16, KeyRecord>,
 }
 
 /// The transaction ids and idempotency keys that are remembered.
@@ -168,7 +169,7 @@ pub(crate) struct Windows {
     ids: Expiry<24, ()>,
     /// No id was valid beyond this time.
     pub(super) ids_until_ms: Option<u64>,
-    keys: Expiry<16, Box<KeyRecord>>,
+    keys: Expiry<16, KeyRecord>,
 }
 
 impl Windows {
@@ -190,7 +191,7 @@ impl Windows {
 
     /// Returns the record of a key that is remembered at `time_ms`.
     pub(crate) fn find_key(&self, key: &ShortDigest, time_ms: u64) -> Option<&KeyRecord> {
-        self.keys.get(key, time_ms).map(|found| &*found.value)
+        self.keys.get(key, time_ms).map(|found| &found.value)
     }
 
     /// Loads the places of a few dozen transactions' ids and idempotency keys into the CPU cache.
@@ -198,8 +199,8 @@ impl Windows {
         &self,
         all: impl Iterator<Item = (IdKey, Option<&'a Fingerprint>)> + Clone,
     ) {
-        Cache::warm(all.clone().map(|(id, _)| (self.ids.part(&id.0), id.0)));
-        Cache::warm(all.filter_map(|(_, it)| it).map(|it| (self.keys.part(&it.key), it.key)));
+        HashedMap::warm(all.clone().map(|(id, _)| (self.ids.part(&id.0), id.0)));
+        HashedMap::warm(all.filter_map(|(_, it)| it).map(|it| (self.keys.part(&it.key), it.key)));
     }
 
     /// Names a transaction's id and idempotency key to a prefetch.
@@ -222,7 +223,7 @@ impl Windows {
         let mut found = guaranteed(found, "the key was remembered");
         let Entry { result, failed_operation, .. } = *entry;
         let outcome = FirstOutcome { result, failed_operation, ..found.value.outcome() };
-        *found.value = KeyRecord::new(*fingerprint, outcome);
+        found.value = KeyRecord::new(*fingerprint, outcome);
         self.keys.set(&fingerprint.key, Some(found));
     }
 
@@ -293,7 +294,7 @@ impl State {
         // After a rollback, a block may have an earlier time, at which an expired value counts.
         let undo =
             self.undo.as_mut().map(|it| (it.final_time_ms(), &mut it.current().windows.keys));
-        let new = Expiring { expires_ms, value: Box::new(record) };
+        let new = Expiring { expires_ms, value: record };
         self.windows.keys.replace(record.fingerprint.key, new, undo);
     }
 }

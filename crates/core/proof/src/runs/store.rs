@@ -79,7 +79,7 @@ pub(crate) struct Runs {
 impl Runs {
     pub(crate) fn open(pool: &Pool, (table, partition): (Table, u16), head: Head) -> Self {
         let space = Space::new(Kind::Runs, table as u8, partition);
-        Self { head, nodes: Cache::new(pool, space, Some(u64::MAX)) }
+        Self { head, nodes: Cache::new(pool, space) }
     }
 
     /// Returns the digest, or `None` if there are no keys.

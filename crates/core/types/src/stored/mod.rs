@@ -231,8 +231,8 @@ pub fn genesis_receipt(chain: ChainId, rows: usize, rows_root: Hash) -> Receipt 
     }
 }
 
-/// Keys of wallet states.
-pub type StateKeys = Vec<(WalletId, TokenId)>;
+/// Keys of wallet states. Those of a payment need no allocation.
+pub type StateKeys = smallvec::SmallVec<[(WalletId, TokenId); 4]>;
 
 /// Returns the distinct wallet states that `operations` touch, in order of first access.
 #[must_use]

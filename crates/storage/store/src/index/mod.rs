@@ -777,19 +777,20 @@ fn retired_key(table: u8, key: &RowKey, height: u64) -> RetiredKey {
     concat_key([&[table], key, &height.to_be_bytes()])
 }
 
+#[inline]
 fn concat_key<const N: usize>(parts: [&[u8]; 3]) -> [u8; N] {
     let mut key = [0; N];
-    key.iter_mut().zip(parts.into_iter().flatten()).for_each(|(to, from)| *to = *from);
+    let mut rest = key.as_mut_slice();
+    for part in parts {
+        rest.split_off_mut(..part.len()).into_iter().for_each(|to| to.copy_from_slice(part));
+    }
     key
 }
 
 fn location_key(subject: &Subject, table: u8, location: RowLocation) -> LocationKey {
-    let [a, b, c, d] = location.row.to_be_bytes();
-    let location =
-        encode_location(location.height, location.position).into_iter().chain([a, b, c, d]);
-    let mut inverted = [0u8; 16];
-    inverted.iter_mut().zip(location).for_each(|(to, from)| *to = !from);
-    concat_key([subject, &[table], &inverted])
+    let RowLocation { height, position, row } = location;
+    let location = u128::from(height) << 64 | u128::from(position) << 32 | u128::from(row);
+    concat_key([subject, &[table], &(!location).to_be_bytes()])
 }
 
 fn known_key(subject: &Subject, table: u8, key: &RowKey) -> KnownKey {

@@ -75,7 +75,7 @@ pub(super) struct Partition<R: Row> {
     table: Table,
     pub number: u16,
     pub linked: OrderedMap<32, Stored<R>>,
-    by_key: Option<Box<HashedMap<32, Box<Stored<R>>>>>,
+    by_key: Option<Box<HashedMap<32, Stored<R>>>>,
     unlinked: u32,
     slots: Cache<4, Page>,
     /// No row was finished before this time.
@@ -90,12 +90,12 @@ impl<R: Row> Partition<R> {
     pub(super) fn open(pool: &Pool, table: Table, number: u16, head: PartitionHead) -> Self {
         let PartitionHead { linked, unlinked, first_finished_ms } = head;
         let space = |kind| Space::new(kind, table as u8, number);
-        let is_empty = linked.len == 0 && unlinked == 0;
-        let by_key = || Box::new(HashedMap::new(pool, space(Kind::ExternalIds), is_empty));
+        let until_ms = (linked.len > 0 || unlinked > 0).then_some(u64::MAX);
+        let by_key = || Box::new(HashedMap::new(pool, space(Kind::ExternalIds), until_ms));
         let (by_key, linked) =
             ((table == runs::TABLE).then(by_key), OrderedMap::new(pool, space(Kind::Rows), linked));
         let linked = if by_key.is_some() { linked.transient() } else { linked };
-        let slots = Cache::new(pool, space(Kind::Slots), Some(u64::MAX));
+        let slots = Cache::new(pool, space(Kind::Slots));
         Self { table, number, linked, by_key, unlinked, slots, first_finished_ms }
     }
 
@@ -118,7 +118,7 @@ impl<R: Row> Partition<R> {
     pub(super) fn get(&self, key: RowKey) -> Option<&Stored<R>> {
         match &self.by_key {
             None => Some(self.linked.get(&key.0.0)?.value),
-            Some(rows) => rows.get(&key.0.0).map(|it| &**it),
+            Some(rows) => rows.get_at(&key.0.0, 0),
         }
     }
 
@@ -135,7 +135,7 @@ impl<R: Row> Partition<R> {
     pub(super) fn prefetch(&self, key: RowKey, prefetch: &mut Prefetch) -> Option<Option<&R>> {
         Some(match &self.by_key {
             None => self.linked.prefetch(&key.0.0, prefetch)?.map(|it| &it.row),
-            Some(rows) => rows.prefetch(&key.0.0, prefetch)?.map(|it| &it.row),
+            Some(rows) => rows.prefetch(&key.0.0, 0, prefetch)?.map(|it| &it.row),
         })
     }
 
@@ -152,7 +152,7 @@ impl<R: Row> Partition<R> {
     pub(super) fn prefetch_new(&self, key: RowKey, prefetch: &mut Prefetch) {
         self.linked.prefetch_new(&key.0.0, prefetch);
         if let (page, 1..) = page_of(self.len() + 1) {
-            self.slots.prefetch(&page, 0, prefetch);
+            self.slots.prefetch(&page, prefetch);
         }
     }
 
@@ -176,10 +176,7 @@ impl<R: Row> Partition<R> {
             Cow::Owned(stored) => Cow::Owned(stored.row),
         });
         let hashed = self.by_key.iter().flat_map(move |rows| rows.scan(&first));
-        linked.chain(hashed.map(|(_, stored)| match stored {
-            Cow::Borrowed(stored) => Cow::Borrowed(&stored.row),
-            Cow::Owned(stored) => Cow::Owned(stored.row),
-        }))
+        linked.chain(hashed.map(|(_, stored)| Cow::Owned(stored.row)))
     }
 
     fn place(&self, Stored { slot, row }: &Stored<R>, next: RowKey) -> PlacedLeaf {
@@ -241,7 +238,7 @@ impl<R: Row> Partition<R> {
     /// Adds a row with a new key, and links it.
     pub(super) fn link(&mut self, key: RowKey, stored: Stored<R>, changed: &mut Vec<LeafUpdate>) {
         let key = key.0.0;
-        self.by_key.iter_mut().for_each(|rows| rows.set(&key, Some(Box::new(stored.clone()))));
+        self.by_key.iter_mut().for_each(|rows| rows.set(&key, Some(&stored)));
         let before = self.linked.insert(key, stored);
         assert!(before != Some(key), "a new row has a new key");
         changed.extend([self.update_of(before), self.update_of(Some(key))]);
@@ -251,13 +248,11 @@ impl<R: Row> Partition<R> {
     pub(super) fn append(&mut self, row: R, next: RowKey, changed: &mut Vec<LeafUpdate>) {
         let (key, stored) = (R::row_key(&row.key()).0.0, Stored { slot: self.len() + 1, row });
         changed.push(self.update(self.place(&stored, next)));
-        if next == UNLINKED
-            && let Some(rows) = &mut self.by_key
-        {
+        self.by_key.iter_mut().for_each(|rows| rows.set(&key, Some(&stored)));
+        if next == UNLINKED && self.by_key.is_some() {
             self.unlinked += 1;
-            return rows.set(&key, Some(Box::new(stored)));
+            return;
         }
-        self.by_key.iter_mut().for_each(|rows| rows.set(&key, Some(Box::new(stored.clone()))));
         self.linked.restore(key, (next != RowKey::MAX).then_some(next.0.0), stored);
         if self.linked.head().first == Some(key) {
             changed.push(self.update_of(None));

@@ -114,7 +114,7 @@ fn index_rows(
     storage: &Arc<Storage>,
     is_stopping: &dyn Fn() -> bool,
 ) -> Result<(), SnapshotError> {
-    let mut created_later = Cache::<33, ()>::new(&storage.rows(), Kind::Rows.into(), None);
+    let mut created_later = Cache::<33, ()>::empty(&storage.rows(), Kind::Rows.into());
     let key_of = |record: &Record| {
         let (table, key) = record.table_and_key()?;
         [&[table as u8][..], &key.0.0].concat().try_into().ok()
@@ -151,7 +151,7 @@ fn index_rows(
             continue;
         }
         for (slot, version) in (range.first.max(1)..).zip(base.versions(number)?) {
-            if key_of(&version.record).is_some_and(|it| created_later.get_at(&it, 0).is_some()) {
+            if key_of(&version.record).is_some_and(|it| created_later.get(&it).is_some()) {
                 continue;
             }
             // The row's number in its transaction is unknown; it only has to be unique.

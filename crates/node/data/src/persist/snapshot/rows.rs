@@ -64,8 +64,8 @@ impl TreeRows {
             storage: storage.clone(),
             slots: OrderedMap::new(&pool, Kind::Slots.into(), Head::default()),
             unlinked: 0,
-            rows: Cache::new(&pool, Kind::Rows.into(), None),
-            transactions: Cache::new(&pool, Kind::Indexes.into(), None),
+            rows: Cache::empty(&pool, Kind::Rows.into()),
+            transactions: Cache::empty(&pool, Kind::Indexes.into()),
             newest_transaction: None,
             trees: StateTree::open(storage),
         }
