@@ -254,6 +254,14 @@ pub struct SignatureCheck {
     pub signature: [u8; 64],
 }
 
+impl SignatureCheck {
+    /// Returns the result of [`verify`].
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        verify(&self.key, &self.digest, &self.signature)
+    }
+}
+
 /// Verifies many signatures and returns the result of [`verify`] for each, in order. Ed25519
 /// signatures are batch-verified by `kanjo-ed25519`.
 #[must_use]
@@ -264,9 +272,8 @@ pub fn verify_batch(checks: &[SignatureCheck]) -> Vec<bool> {
 /// Verifies like [`verify_batch`], where `hints[i]` is the hint for the key of `checks[i]`.
 #[must_use]
 pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> Vec<bool> {
-    let singly = |check: &SignatureCheck| verify(&check.key, &check.digest, &check.signature);
     if !FastPath::BatchVerification.enter() {
-        return checks.iter().map(singly).collect();
+        return checks.iter().map(SignatureCheck::is_valid).collect();
     }
     let mut batch = Vec::with_capacity(checks.len());
     let mut xs = Vec::with_capacity(hints.len());
@@ -286,7 +293,7 @@ pub fn verify_batch_with_hints(checks: &[SignatureCheck], hints: &[KeyHint]) -> 
     let result = |run: &[SignatureCheck]| {
         let is_valid = run.first().is_some_and(|check| match check.key {
             PublicKey::Ed25519(_) => guaranteed(batch.next(), "every signature has a result"),
-            _ => singly(check),
+            _ => check.is_valid(),
         });
         std::iter::repeat_n(is_valid, run.len())
     };

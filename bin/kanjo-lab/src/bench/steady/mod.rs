@@ -13,13 +13,13 @@ use kanjo_cli_devnet::load::{self, LoadOptions};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::external::Binary;
-use kanjo_cli_kit::output::format::{bytes, per_second};
+use kanjo_cli_kit::output::format::{bytes, increase, per_second};
 use kanjo_cli_kit::output::text::{grouped, note};
 use kanjo_cli_operate::init::GenesisPlan;
 use orders::{Orders, Signing};
 use serde::Serialize;
 use std::path::PathBuf;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Requests in flight.
 const CONNECTIONS: usize = 4;
@@ -106,10 +106,11 @@ fn kanjo(
     let clients = std::slice::from_ref(&client);
     let options = LoadOptions { clients, connections: CONNECTIONS, pace: None };
     let bar = bar(ctx, "Orders", ((ROUNDS + 2) * each) as u64);
-    let mut rounds = Vec::new();
+    let (mut rounds, mut before) = (Vec::new(), MetricsSample::fetch_when_idle(&client, &node)?);
     for signing in [Signing::Payer, Signing::Custodian].into_iter().cycle().take(ROUNDS + 2) {
         let requests = orders.sign(signing, each)?;
-        let before = MetricsSample::fetch_when_idle(&client, &node)?;
+        // A flush may have fallen due while the orders were signed.
+        let meanwhile = increase(before.cpu, MetricsSample::fetch_when_idle(&client, &node)?.cpu);
         let start = Instant::now();
         let mut outcome = load::run(&options, requests.as_slice(), &|it| bar.inc(it.payments))?;
         if let Some(failure) = &outcome.first_failure {
@@ -117,13 +118,14 @@ fn kanjo(
         }
         // Only a rate that includes the indexing and flushing afterwards could be kept up.
         let after = MetricsSample::fetch_when_idle(&client, &node)?;
-        outcome.elapsed = start.elapsed();
+        outcome.elapsed = start.elapsed() + Duration::from_secs_f64(meanwhile);
         let result = LoadResult::new(&outcome, &before, &after);
         if !ctx.json {
             let (accounts, round) = (grouped(accounts as u64), rounds.len() + 1);
             bar.suspend(|| note(&format!("{accounts} accounts, round {round}: {}", result.text())));
         }
         rounds.push(Round { signing, result });
+        before = after;
     }
     bar.finish_and_clear();
     orders.check(&client)?;

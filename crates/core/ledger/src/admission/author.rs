@@ -92,7 +92,7 @@ impl ClaimedAuthor {
         let first = &self.first_signature;
         let root = batch_signature::root(self.id, Some(first));
         let is_valid = |key| match root.and_then(|root| first.batch_check(&key, root)) {
-            Some(it) => kanjo_types::signature::verify(&it.key, &it.digest, &it.signature),
+            Some(it) => it.is_valid(),
             None => first.verify(&key, &self.id.0),
         };
         match key {

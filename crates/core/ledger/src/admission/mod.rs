@@ -13,8 +13,10 @@ mod signers;
 pub use author::{ClaimedAuthor, UNAUTHENTICATED_BYTES_MAX};
 pub use decoding::{DecodedTransaction, Undecoded, decode, decode_light, prepare, prepare_value};
 pub(crate) use reads::Payment;
-pub use signatures::{SignatureMismatch, VerificationBatch, verify, verify_lists, verify_one};
-pub(crate) use signatures::{unknown_author, verify_again};
+pub use signatures::{
+    SignatureMismatch, VerificationBatch, verify, verify_lists, verify_one, verify_one_by,
+};
+pub(crate) use signatures::{unknown_author, verify_signatures};
 pub use signers::AuthorKeys;
 pub(crate) use signers::{SignerRecord, signers_record};
 

@@ -211,27 +211,37 @@ pub fn verify_one(
     prepared: PreparedTransaction,
     keys: Option<AuthorKeys>,
 ) -> Result<VerifiedTransaction, RefusalError> {
+    verify_one_by(prepared, keys, &mut SignatureCheck::is_valid)
+}
+
+/// Like [`verify_one`], where `is_valid` decides on each signature.
+///
+/// # Errors
+/// See [`verify_one`].
+pub fn verify_one_by(
+    prepared: PreparedTransaction,
+    keys: Option<AuthorKeys>,
+    is_valid: &mut dyn FnMut(&SignatureCheck) -> bool,
+) -> Result<VerifiedTransaction, RefusalError> {
     let keys = keys.ok_or_else(unknown_author)?;
-    verify_again(&prepared, &keys)?;
+    verify_signatures(&prepared, &keys, is_valid)?;
     check_proofs(&prepared)?;
     let record = keys.record();
     Ok(VerifiedTransaction::new(prepared, keys, record))
 }
 
-/// Verifies the signatures of one transaction again, for use when a signer's keys changed between
-/// verification and execution.
+/// Verifies the signatures of one transaction, without its proofs.
 ///
 /// # Errors
 /// A refusal if the signatures do not match `keys`.
-pub(crate) fn verify_again(
+pub(crate) fn verify_signatures(
     prepared: &PreparedTransaction,
     keys: &AuthorKeys,
+    is_valid: &mut dyn FnMut(&SignatureCheck) -> bool,
 ) -> Result<(), RefusalError> {
     let mut checks = Vec::new();
     let root = batch_signature::root(prepared.id, prepared.transaction.signatures.first());
     collect_checks(&keys.access, prepared, root, &mut checks)?;
-    let bad = checks
-        .iter()
-        .position(|check| !signature::verify(&check.key, &check.digest, &check.signature));
+    let bad = checks.iter().position(|check| !is_valid(check));
     bad.map_or(Ok(()), |position| Err(bad_signature(position)))
 }

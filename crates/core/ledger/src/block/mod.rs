@@ -19,7 +19,6 @@ use kanjo_types::record::{Record, Table};
 use kanjo_types::stored::{Block, Entry, genesis_receipt};
 use kanjo_types::sub_chain::{SubBlock, SubChains};
 use kanjo_types::{Genesis, Hash, Membership};
-use std::hint::black_box;
 
 /// Estimated bytes per unit of write weight: one auxiliary record part and the wallet states that
 /// change with it.
@@ -60,32 +59,11 @@ pub fn roots_with_visitor(entries: &[Entry], mut visit: impl FnMut(&[Entry])) ->
     let mut transactions = Vec::with_capacity(entries.len());
     let mut receipts = Vec::with_capacity(entries.len());
     for chunk in entries.chunks(ENTRIES_PER_CHUNK) {
-        warm(chunk);
         visit(chunk);
         transactions.extend(chunk.iter().map(|entry| entry.hash));
         receipts.extend(receipt_hashes(chunk));
     }
     Roots { transactions: merkle::root(&transactions), receipts: merkle::root(&receipts) }
-}
-
-/// Loads entries that another core has made into the CPU cache; see [`kanjo_cache::Cache::warm`].
-fn warm(entries: &[Entry]) {
-    let own = |Entry { raw, record, rows, stored_postings, .. }: &Entry| {
-        let raw = raw.iter().step_by(64).take(16).copied();
-        let spent = record.spent.iter().take(4).map(|it| it.transaction.0[0]);
-        let postings = stored_postings.iter().take(4).map(|it| it.kind as u8 ^ it.amount.0 as u8);
-        let rows = rows.iter().take(4).map(|row| {
-            let state = row.state().map(|it| it.previous.0[0] ^ it.wallet_record.0[0]);
-            row.hash.0[0] ^ state.unwrap_or(0)
-        });
-        raw.chain(spent).chain(postings).chain(rows).fold(0, |all, byte| all ^ byte)
-    };
-    black_box(entries.iter().fold(0, |all, entry| all ^ own(entry)));
-    let external_id = |entry: &Entry| match &entry.rows.first()?.record {
-        Record::ExternalId(it) => Some(it.external_id.bytes().next()? ^ it.links.transaction.0[0]),
-        _ => None,
-    };
-    black_box(entries.iter().filter_map(external_id).fold(0, |all, byte| all ^ byte));
 }
 
 /// Builds the sub-blocks of the child of `parent` that has these entries; none if it is not split.

@@ -3,13 +3,14 @@
 
 use crate::admission::{
     PreparedTransaction, SignerRecord, VerifiedTransaction, signers_record, unknown_author,
-    verify_again,
+    verify_signatures,
 };
 use crate::ops::governance::approval::reversers_of;
 use crate::state::{BlockContext, State};
 use kanjo_types::carry::CarryStep;
 use kanjo_types::outcome::Refusal;
 use kanjo_types::quota::Resource;
+use kanjo_types::signature::SignatureCheck;
 use kanjo_types::transaction::{RefusalError, TRANSACTION_BYTES_MAX};
 use kanjo_types::{Hash, Operation, TransactionBody, UserId, protocol};
 
@@ -186,7 +187,7 @@ impl State {
         let prepared = transaction.prepared();
         let keys = self.author_keys(prepared.transaction()).ok_or_else(unknown_author)?;
         if keys.signers() != checked {
-            verify_again(prepared, &keys)?;
+            verify_signatures(prepared, &keys, &mut SignatureCheck::is_valid)?;
         }
         Ok(signers_record(keys.signers()))
     }

@@ -12,6 +12,7 @@
 //!   reference library and hashes with `sha2`.
 
 pub mod member;
+mod signatures;
 mod snapshot;
 pub mod stream;
 mod uncertified;
@@ -26,7 +27,7 @@ use crate::persist::watermark;
 use kanjo_cache::{Storage, StoreError};
 use kanjo_ledger::block::{genesis_block, is_empty, roots_of, sub_blocks};
 use kanjo_ledger::ops::governance::membership::{is_recovery, notice_of};
-use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction, prepare, verify_one};
+use kanjo_ledger::{BlockContext, Ledger, VerifiedTransaction};
 use kanjo_proof::light_client::{LightClient, SignedHeader, VerifiedHeader};
 use kanjo_proof::{HistoryTree, StateTree, Subtrees as _};
 use kanjo_replica::storage::Tip;
@@ -40,17 +41,16 @@ use kanjo_types::membership::Membership;
 use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::stored::{Block, Entry, decode_block};
 use kanjo_types::sub_chain::SubChains;
-use kanjo_types::transaction::{LEDGER, RefusalError};
+use kanjo_types::transaction::LEDGER;
 use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
+use signatures::{ValidSignatures, check_signatures, check_signatures_parallel};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Number of transactions whose signatures are verified in parallel before they are executed.
 const CHUNK_LEN: usize = 2_048;
-/// Minimum number of signatures that justifies another thread.
-const SIGNATURES_MIN: usize = 32;
 
 /// Pause before an audit that follows a node looks for new blocks. Each look opens the logs anew.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(3);
@@ -486,40 +486,6 @@ impl Report {
     }
 }
 
-/// Decodes a transaction and verifies its signatures against its signers' current keys.
-fn check_signatures(ledger: &Ledger, entry: &Entry) -> Result<VerifiedTransaction, Finding> {
-    let finding =
-        |record, error: RefusalError| with_position(entry, finding_for(record, error.to_string()));
-    let prepared = prepare(entry.raw.clone(), ledger.chain());
-    let prepared = prepared.map_err(|error| finding("transaction", error))?;
-    let keys = ledger.author_keys(prepared.transaction());
-    verify_one(prepared, keys).map_err(|error| finding("signature", error))
-}
-
-/// Runs [`check_signatures`] on all cores. Yields `None` for a transaction that does not pass.
-fn check_signatures_parallel(
-    ledger: &Ledger,
-    entries: &[Entry],
-) -> Vec<Option<VerifiedTransaction>> {
-    let check = |part: &[Entry]| -> Vec<_> {
-        fast_path::disabled(|| {
-            part.iter().map(|entry| check_signatures(ledger, entry).ok()).collect()
-        })
-    };
-    let each = entries.len().div_ceil(crate::parallel::cores()).max(SIGNATURES_MIN);
-    if entries.len() <= each {
-        return check(entries);
-    }
-    std::thread::scope(|scope| {
-        let parts = entries.chunks(each).map(|part| scope.spawn(move || check(part)));
-        let parts: Vec<_> = parts.collect();
-        let joined = parts.into_iter().map(|part| part.join());
-        joined
-            .flat_map(|part| part.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    })
-}
-
 fn check_blocks(
     reader: &LogReader,
     files: &SnapshotFiles,
@@ -856,13 +822,14 @@ impl Auditor {
     }
 
     fn execute_chunk(&mut self, context: BlockContext, entries: &[Entry]) -> Result<(), Finding> {
+        let mut valid = ValidSignatures::default();
         for (entry, verified) in
             entries.iter().zip(check_signatures_parallel(&self.ledger, entries))
         {
             // The author may have been created, or its keys changed, earlier in this chunk, so a
             // failure counts only against the current keys.
             let mut verified =
-                verified.map_or_else(|| check_signatures(&self.ledger, entry), Ok)?;
+                verified.map_or_else(|| check_signatures(&self.ledger, entry, &mut valid), Ok)?;
             verified.set_headers(self.headers_for(&verified));
             let executed = self.ledger.execute(context, entry.record.position, &verified);
             executed
