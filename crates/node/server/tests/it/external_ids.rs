@@ -13,21 +13,31 @@ use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::quorum::Quorum;
 use kanjo_types::record::RowKey;
-use kanjo_types::{Operation, ResultCode, SignedTransaction, UserId, protocol};
+use kanjo_types::{Operation, ResultCode, SignedTransaction, UserId, WalletId, protocol};
 
-fn key_of(number: &str, author: UserId) -> RowKey {
+pub fn key_of(number: &str, author: UserId) -> RowKey {
     RowKey::external_id(LabelKind::Payment, number, author)
 }
 
-/// Returns one transaction with a payment for each order number.
-fn orders(cluster: &Cluster, author: usize, numbers: &[String]) -> SignedTransaction {
+/// Returns order numbers of one partition, whose first merge lasts from the 513th to the 576th.
+pub fn numbers(count: usize) -> Vec<String> {
+    let all = (0..).map(|number| format!("order-{number}"));
+    all.filter(|it| key_of(it, UserId::default()).partition() == 9).take(count).collect()
+}
+
+/// Returns a payment for each order number.
+pub fn payments(from: WalletId, to: WalletId, numbers: &[String]) -> Vec<Operation> {
     let order = |(index, number): (u32, &String)| {
         let (target, external_id) = (LabelTarget::Operation(2 * index), Some(number.clone()));
         let label = Operation::Label { target, external_id, category: None, metadata: [].into() };
-        [transfer(cluster.wallets[author], cluster.wallets[3], 1), label]
+        [transfer(from, to, 1), label]
     };
-    let draft = cluster.draft(author).operations((0..).zip(numbers).flat_map(order));
-    draft.sign(&key(author as u64)).unwrap()
+    (0..).zip(numbers).flat_map(order).collect()
+}
+
+fn orders(cluster: &Cluster, author: usize, numbers: &[String]) -> SignedTransaction {
+    let payments = payments(cluster.wallets[author], cluster.wallets[3], numbers);
+    cluster.draft(author).operations(payments).sign(&key(author as u64)).unwrap()
 }
 
 fn proven(cluster: &Cluster, n: usize, path: &str) -> Fact {
@@ -57,8 +67,7 @@ fn ids_of_both_protocols_stay_taken_and_provable_on_a_member_that_joins_from_a_s
     let leader = cluster.wait_leader();
     cluster.set_floor(leader, Some(Quorum { signers: 2, executors: 1 }));
     let [first, second] = [cluster.users[0], cluster.users[1]];
-    let numbers = (0..).map(|number| format!("order-{number}"));
-    let numbers = Vec::from_iter(numbers.filter(|it| key_of(it, first).partition() == 9).take(600));
+    let numbers = numbers(600);
     let linked = orders(&cluster, 0, &numbers[..5]);
     submit(&mut cluster, leader, &linked);
     wait(&mut cluster, "protocol 2 is active", |cluster| {
