@@ -14,7 +14,7 @@ use crate::store::{Sink, StoreError};
 use hashbrown::HashTable;
 
 /// The sizes of the first chunk and of the largest, unless a change needs more, in bytes.
-const CHUNK_BYTES_MIN: usize = 128;
+const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_MAX: usize = 64 << 10;
 
 /// A key with its value, or with `None` if it was removed.
@@ -99,7 +99,7 @@ impl<const N: usize> Buffer<N> {
         let parts = [key, &length[..], value.unwrap_or_default()];
         let bytes = parts.iter().map(|part| part.len()).sum();
         let mut last = chunks.pop_if(|it| it.capacity() - it.len() >= bytes).unwrap_or_else(|| {
-            let capacity = (*chunk_bytes / 4).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX).max(bytes);
+            let capacity = (*chunk_bytes).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX).max(bytes);
             *chunk_bytes += capacity;
             Vec::with_capacity(capacity)
         });

@@ -10,6 +10,7 @@ use crate::invariant::guaranteed;
 use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::fmt;
 use std::str::FromStr;
 
@@ -181,6 +182,11 @@ pub fn digest_of<T: BorshSerialize>(tag: Tag, value: &T) -> Hash {
 /// Number of values encoded per hashing batch, chosen so that a batch stays in the CPU cache.
 const BATCH_VALUES_MAX: usize = 256;
 
+thread_local! {
+    /// The buffer of [`digests_of`], which runs several times for every sixteen payments.
+    static ENCODED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
 /// Returns `SHA-256(prefix ‖ input)` for each input, using SIMD where the CPU supports it.
 #[must_use]
 pub fn sha256_all(prefix: &[u8], inputs: &[&[u8]]) -> Vec<Hash> {
@@ -209,8 +215,7 @@ impl BorshSerialize for Trailing<'_> {
 #[must_use]
 pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) -> Vec<Hash> {
     let mut values = values.peekable();
-    let capacity = values.peek().map_or(0, |_| 64 * STACK_BUFFER_BYTES);
-    let (mut out, mut bytes) = (Vec::new(), Vec::with_capacity(capacity));
+    let (mut out, mut bytes) = (Vec::new(), ENCODED.take());
     let mut ends = SmallVec::<[usize; BATCH_VALUES_MAX]>::new();
     while values.peek().is_some() {
         bytes.clear();
@@ -228,6 +233,9 @@ pub fn digests_of<T: BorshSerialize>(tag: Tag, values: impl Iterator<Item = T>) 
             first if out.is_empty() => out = first,
             later => out.extend(later),
         }
+    }
+    if bytes.capacity() <= BATCH_VALUES_MAX * STACK_BUFFER_BYTES {
+        ENCODED.set(bytes);
     }
     out
 }

@@ -14,8 +14,8 @@ use kanjo_types::stored::{
 /// Bytes reserved for the block's head, which is computed last. A longer head costs a copy of the
 /// block.
 const HEAD_RESERVE: usize = 1_024;
-/// What a payment takes besides its transaction, for each of its rows, in bytes. An estimate that is
-/// too low costs a copy too.
+/// What a payment takes besides its transaction, for each of its rows, in bytes. An estimate that
+/// is too low costs a copy too.
 const ROW_BYTES: usize = 128;
 
 /// An encoded block without its head.

@@ -108,7 +108,8 @@ pub struct SignatureMismatch {
 pub type VerificationBatch = Vec<(PreparedTransaction, Option<AuthorKeys>)>;
 
 /// Batch-verifies the signatures of the transactions, then verifies their proofs. The keys come
-/// from [`crate::State::author_keys`], where `None` means an unknown author. Results are in input order.
+/// from [`crate::State::author_keys`], where `None` means an unknown author. Results are in input
+/// order.
 #[must_use]
 pub fn verify(
     items: VerificationBatch,
