@@ -20,8 +20,8 @@ const CHUNK_BYTES_MAX: usize = 64 << 10;
 /// A key with its value, or with `None` if it was removed.
 pub(crate) type Change<'a, const N: usize> = (&'a [u8; N], Option<&'a [u8]>);
 
-/// Where a change is. Later ones sort higher.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// Where a change is.
+#[derive(Clone, Copy)]
 struct Place {
     chunk: u32,
     start: u32,

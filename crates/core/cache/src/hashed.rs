@@ -12,7 +12,7 @@
 use crate::buffer::Buffer;
 use crate::cache::{Cache, Entry, Value};
 use crate::space::Space;
-use crate::storage::{Flush, Pool, Prefetch, Shard, encode};
+use crate::storage::{Flush, Pool, Prefetch, SHARE_UNIT, Shard, encode};
 use borsh::{BorshDeserialize, BorshSerialize};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -209,6 +209,8 @@ impl<const N: usize, V: Value> Shard for HashedMap<N, V> {
     fn freeze(&mut self, flush: &mut Flush) {
         self.changed.take();
         self.release();
+        // Values that expire would otherwise stay long after that, until the cache is full.
+        while self.until_ms < Some(u64::MAX) && self.found.evict(SHARE_UNIT) {}
         let (before, dirty) = (self.buffers().map(Buffer::bytes).sum(), self.dirty.bytes());
         let mut changes = std::mem::take(&mut self.dirty);
         if let Some(unwritten) = self.frozen.take() {

@@ -272,7 +272,7 @@ fn a_value_is_absent_after_its_expiry_wherever_it_is() {
             assert!(time_ms > 10 || storage.usage().bytes == 0, "a flush releases the value");
             assert_eq!(cache.get_at(&[1], time_ms).is_some(), time_ms == 10);
         }
-        assert_eq!(store.entries(), []);
+        assert_eq!((store.entries().len(), storage.usage().bytes), (0, 0));
     }
 }
 
