@@ -211,19 +211,19 @@ fn keys_by_partition(bench: &Workload) -> CliResult<Vec<Vec<(u64, PublicKey)>>> 
     Ok(partitions.into_values().collect())
 }
 
-/// Copies a directory. Sealed log segments, which have a sidecar, and the tables of LSM trees are
-/// immutable, so they become hard links.
+/// Copies a directory. Sealed log segments, which have a sidecar, sorted runs and the tables of LSM
+/// trees are immutable, so they become hard links.
 fn copy(source: &Path, target: &Path) -> io::Result<()> {
     fs::create_dir(target)?;
     fs::set_permissions(target, fs::metadata(source)?.permissions())?;
     for entry in fs::read_dir(source)? {
         let entry = entry?;
         let (from, to) = (entry.path(), target.join(entry.file_name()));
-        let is_segment = from.extension().is_some_and(|it| it == "seg");
+        let has_extension = |name| from.extension().is_some_and(|it| it == name);
+        let is_sealed = has_extension("seg") && from.with_extension("idx").exists();
         if from.is_dir() {
             copy(&from, &to)?;
-        } else if source.ends_with("tables") || (is_segment && from.with_extension("idx").exists())
-        {
+        } else if source.ends_with("tables") || has_extension("run") || is_sealed {
             fs::hard_link(&from, &to)?;
         } else {
             fs::copy(&from, &to)?;
@@ -253,10 +253,10 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (source, target) = (dir.path().join("a"), dir.path().join("b"));
         fs::create_dir_all(source.join("tables")).expect("created");
-        let names = ["0.seg", "tables/7", "0.idx", "9.seg", "current"];
+        let names = ["0.seg", "tables/7", "5f.run", "0.idx", "9.seg", "current"];
         names.iter().for_each(|name| fs::write(source.join(name), name).expect("written"));
         copy(&source, &target).expect("copied");
         let links = names.map(|name| fs::metadata(target.join(name)).expect("a file").nlink());
-        assert_eq!(links, [2, 2, 1, 1, 1]);
+        assert_eq!(links, [2, 2, 2, 1, 1, 1]);
     }
 }

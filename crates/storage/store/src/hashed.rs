@@ -1,4 +1,5 @@
-//! The store of a [hashed part](kanjo_cache::Part::is_hashed): sorted runs, each with a filter.
+//! The store of a [hashed part](kanjo_cache::Part::is_hashed), and of the index's transaction ids:
+//! sorted runs, each with a filter.
 //!
 //! ```text
 //! DIR/manifest  the owner's record, and the runs from the oldest to the newest
@@ -330,14 +331,35 @@ impl HashedStore {
             return self.commit(None, |contents, _| contents.runs.retain(is_live)).map(|()| true);
         }
         let Some(due) = Self::due_merge(&old.runs) else { return Ok(false) };
-        let mut new = self.begin()?;
-        merged(old.runs.get(due.clone()).unwrap_or_default(), &[], |(key, value)| {
+        let has_older = due.start > 0;
+        let is_kept = |(key, value): Entry<'_>| {
             check_running()?;
-            let is_kept = value.map_or(due.start > 0, |value| !has_expired(key, value, time_ms));
-            if is_kept { new.push(key, value) } else { Ok(()) }.map(|()| true)
+            Ok(value.map_or(has_older, |value| !has_expired(key, value, time_ms)))
+        };
+        self.rewrite(due, is_kept).map(|()| true)
+    }
+
+    /// Drops the entries whose values fail `is_kept`, one run at a time. They leave no removal, so
+    /// an older value of their key must fail too.
+    pub(crate) fn retain(&self, is_kept: impl Fn(&[u8]) -> io::Result<bool>) -> io::Result<()> {
+        let _merging = self.merging.lock();
+        let is_kept = |(_, value): Entry<'_>| value.map_or(Ok(true), &is_kept);
+        // The newest comes first, because a run that becomes empty moves those after it.
+        (0..self.contents().runs.len()).rev().try_for_each(|at| self.rewrite(at..at + 1, is_kept))
+    }
+
+    /// Replaces adjacent runs by one with their entries that pass `is_kept`. The caller must hold
+    /// `merging`, so that others only append runs meanwhile.
+    fn rewrite(
+        &self,
+        places: Range<usize>,
+        is_kept: impl Fn(Entry<'_>) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        let (old, mut new) = (self.contents(), self.begin()?);
+        merged(old.runs.get(places.clone()).unwrap_or_default(), &[], |entry @ (key, value)| {
+            if is_kept(entry)? { new.push(key, value) } else { Ok(()) }.map(|()| true)
         })?;
-        // Writes have only appended runs meanwhile.
-        self.commit(Some(new), |contents, new| drop(contents.runs.splice(due, new))).map(|()| true)
+        self.commit(Some(new), |contents, new| drop(contents.runs.splice(places, new)))
     }
 }
 

@@ -196,6 +196,9 @@ fn store_file(fields: &mut Fields, at: usize, stored: &ImageFile) {
 
 /// Replaces each number in a path with `N`, so that files of one kind share a name.
 fn label(path: &Path) -> String {
+    // The number of a sorted run is hexadecimal.
+    let is_run = path.extension().is_some_and(|it| it == "run");
+    let path = if is_run { &path.with_file_name("0.run") } else { path };
     let mut label = String::new();
     for letter in path.to_string_lossy().chars() {
         if !letter.is_ascii_digit() {

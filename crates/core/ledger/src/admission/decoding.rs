@@ -104,7 +104,7 @@ fn set_keys<'a>(all: impl Iterator<Item = &'a mut PreparedTransaction>) {
     let (mut with_key, mut with_id) = (Vec::new(), Vec::new());
     for PreparedTransaction { transaction, fingerprint, external_id, .. } in all {
         let body = &transaction.body;
-        with_key.extend(body.idempotency_key.is_some().then_some((body, fingerprint)));
+        with_key.extend(body.idempotency_key.as_deref().map(|key| ((body, key), fingerprint)));
         with_id.extend(reads::id_of_payment(body).map(|id| ((id, body.author), external_id)));
     }
     let fingerprints = Fingerprint::of_all(with_key.iter().map(|it| it.0));

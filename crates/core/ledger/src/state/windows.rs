@@ -65,11 +65,10 @@ impl Fingerprint {
         Some(Self { key, content: body.content_digest() })
     }
 
-    /// Computes the fingerprints of those `bodies` that have a key, several at a time.
+    /// Computes the fingerprints of bodies with their idempotency keys, several at a time.
     pub(crate) fn of_all<'a>(
-        bodies: impl Iterator<Item = &'a TransactionBody> + Clone,
+        keyed: impl Iterator<Item = (&'a TransactionBody, &'a str)> + Clone,
     ) -> Vec<Self> {
-        let keyed = bodies.filter_map(|body| Some((body, body.idempotency_key.as_deref()?)));
         let keys = key_digests(keyed.clone().map(|(body, key)| (body.author, key)));
         let contents = TransactionBody::content_digests(keyed.map(|(body, _)| body));
         keys.zip(contents).map(|(key, content)| Self { key, content }).collect()

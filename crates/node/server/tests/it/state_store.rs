@@ -288,8 +288,8 @@ fn an_index_that_is_damaged_while_the_node_runs_is_rebuilt() {
     // Stopping writes the index to disk, and the next start reads only its first block.
     node.stop().unwrap();
     let node = start();
-    for table in fs::read_dir(ledger.data().join("index/tree/tables")).unwrap() {
-        let path = table.unwrap().path();
+    for file in fs::read_dir(ledger.data().join("index/transactions")).unwrap() {
+        let path = file.unwrap().path();
         let inverted: Vec<u8> = fs::read(&path).unwrap().iter().map(|byte| !byte).collect();
         fs::write(path, inverted).unwrap();
     }

@@ -4,6 +4,7 @@
 //! million transactions, waiting for it delayed shutdown by 40 s. Aborting is safe, because the
 //! input runs remain and are compacted after the next open.
 
+use super::transactions::Transactions;
 use crate::tree::Tree;
 use std::io;
 use std::sync::Arc;
@@ -16,6 +17,8 @@ use std::time::Duration;
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Number of uncompacted runs from which recording waits. A manifest can list only 255.
 const RUNS_MAX: usize = 192;
+/// The same for the runs of ids, each of which keeps its file open.
+const ID_RUNS_MAX: usize = 48;
 
 /// A handle that stops the thread when it is dropped.
 pub(super) struct Compactor {
@@ -26,12 +29,12 @@ pub(super) struct Compactor {
 
 impl Compactor {
     /// Starts the thread, which inherits the caller's priority.
-    pub(super) fn start(tree: Arc<Tree>) -> io::Result<Self> {
+    pub(super) fn start(tree: Arc<Tree>, ids: Arc<Transactions>) -> io::Result<Self> {
         let is_closing = Arc::<AtomicBool>::default();
         let watched = is_closing.clone();
         let (wake_up, wake_ups) = sync_channel(1);
         let builder = thread::Builder::new().name("kanjo-index-compaction".to_owned());
-        let thread = builder.spawn(move || run(&tree, &watched, &wake_ups))?;
+        let thread = builder.spawn(move || run(&tree, &ids, &watched, &wake_ups))?;
         Ok(Self { is_closing, wake_up, thread: Some(thread) })
     }
 
@@ -53,14 +56,18 @@ impl Drop for Compactor {
     }
 }
 
-fn run(tree: &Tree, is_closing: &Arc<AtomicBool>, wake_ups: &Receiver<()>) {
+/// Returns the error with which a compaction gives up, if it should.
+pub(super) fn interrupt_if(is_stopping: bool) -> io::Result<()> {
+    if is_stopping { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+}
+
+fn run(tree: &Tree, ids: &Transactions, is_closing: &Arc<AtomicBool>, wake_ups: &Receiver<()>) {
     while !is_closing.load(Ordering::Relaxed) {
         let is_closing = is_closing.clone();
-        let is_kept = move |_: &[u8], _: &[u8]| match is_closing.load(Ordering::Relaxed) {
-            true => Err(io::ErrorKind::Interrupted.into()),
-            false => Ok(true),
-        };
-        match tree.compact(Box::new(is_kept)) {
+        let check_running = move || interrupt_if(is_closing.load(Ordering::Relaxed));
+        let merged = ids.compact(&check_running);
+        let compacted = tree.compact(Box::new(move |_, _| check_running().map(|()| true)));
+        match compacted.and_then(|was_due| Ok(was_due | merged?)) {
             Ok(true) => {}
             Ok(false) => wake_ups.recv().unwrap_or_default(),
             // If the failure lasts, the runs pile up until `await_backlog` reports it.
@@ -70,7 +77,8 @@ fn run(tree: &Tree, is_closing: &Arc<AtomicBool>, wake_ups: &Receiver<()>) {
 }
 
 /// Compacts on the caller's thread for as long as the compactor is too far behind.
-pub(super) fn await_backlog(tree: &Tree) -> lsm_tree::Result<()> {
+pub(super) fn await_backlog(tree: &Tree, ids: &Transactions) -> lsm_tree::Result<()> {
     while tree.uncompacted_runs() >= RUNS_MAX && tree.compact(Box::new(|_, _| Ok(true)))? {}
+    while ids.uncompacted_runs() >= ID_RUNS_MAX && ids.compact(|| Ok(()))? {}
     Ok(())
 }

@@ -1,22 +1,19 @@
 //! Secondary index over the log: finds a transaction's block, the members of a group, and the rows
 //! that concern a user, wallet or token.
 //!
-//! The index is an LSM tree (`tree.rs`), updated write-behind. It is derived from the log and can
-//! be deleted at any time. Entries are buffered in memory, where lookups already see them, and are
-//! written as one sorted run ([`Index::flush`]). After a crash the index lags
-//! ([`Index::next_height`]) and the caller records the missing blocks again. Recording a block is
-//! idempotent.
+//! The index is an LSM tree (`tree.rs`), with the ids of transactions beside it, and is updated
+//! write-behind. It is derived from the log and can be deleted at any time. Entries are buffered in
+//! memory, where lookups already see them, and are written as sorted runs ([`Index::flush`]). After
+//! a crash the index lags ([`Index::next_height`]) and the caller records the missing blocks again.
+//! Recording a block is idempotent.
 //!
 //! # Invariants
-//! - A run holds the entries of all keyspaces together with the progress that they amount to, so
-//!   the index on disk is always complete up to its next height.
+//! - A run of the tree holds the entries of all keyspaces together with the progress that they
+//!   amount to, so the index on disk is always complete up to its next height.
 //!
 //! # Keyspaces
 //! The first byte of a key names its keyspace.
 //! - Progress: the format version, the next height to record, and the end of the terms.
-//! - Transactions: full 32-byte id → height and position. A 16-byte prefix would not do: an
-//!   attacker can grind ids that share one, and only a full key allows a single Bloom-filtered
-//!   lookup.
 //! - Members by group, such as a user's wallets: group id ‖ member id → nothing. Read by range
 //!   scan.
 //! - Rows by subject: subject ‖ table ‖ location (newest first) → row key. Read by range scan.
@@ -28,13 +25,13 @@
 
 mod compaction;
 mod terms;
+mod transactions;
 
 pub use terms::TermMatches;
 
-use crate::disk::{Disk as _, DiskLock, RealDisk, is_data_loss};
-use crate::tree::{Layout, SharedCache, Tree};
+use crate::disk::{Disk as _, DiskLock, RealDisk};
+use crate::tree::{Layout, SharedCache, Tree, is_damage};
 use compaction::Compactor;
-use hashbrown::HashMap;
 use lsm_tree::{AnyIngestion, Slice};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,9 +42,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use terms::TermBuffer;
+use transactions::{TransactionId, TransactionLocations, Transactions};
 
-/// The default size of the block cache.
-const BLOCK_CACHE_BYTES: usize = 64 << 20;
+/// The default memory for blocks and filters.
+const CACHE_BYTES: usize = 64 << 20;
 /// The default size of the entries that are buffered before they are written as a run.
 pub const BUFFER_BYTES: usize = 64 << 20;
 /// Number of runs that triggers a compaction. Keys are uniformly distributed, so every compaction
@@ -56,7 +54,9 @@ const RUNS_BEFORE_COMPACTION: u8 = 32;
 /// The key of the [`Progress`].
 const PROGRESS_KEY: &[u8] = &[Keyspace::Progress as u8];
 /// The index's format version.
-const FORMAT: u8 = 10;
+const FORMAT: u8 = 11;
+/// That of release 0.1.0, which has the ids of transactions in the tree.
+const FORMAT_WITH_IDS: u8 = 10;
 /// A directory that the formats up to 9 had in the place of the tree.
 const OLD_LAYOUT_DIR: &str = "keyspaces";
 /// Time that a previous owner in this process gets to close the index.
@@ -204,6 +204,7 @@ pub enum IndexError {
 #[derive(Debug, Clone, Copy)]
 enum Keyspace {
     Progress = 0,
+    /// Only in [`FORMAT_WITH_IDS`].
     Transactions = 1,
     Members = 2,
     Rows = 3,
@@ -251,26 +252,30 @@ struct Progress {
     next_height: Option<u64>,
     /// The height after the last block whose terms are recorded.
     terms_end: u64,
+    /// Whether the tree had [`FORMAT_WITH_IDS`] when it was opened.
+    has_ids_in_tree: bool,
 }
 
 impl Progress {
-    /// Returns `None` if nothing was ever recorded.
-    fn encode(self) -> Option<Vec<u8>> {
-        let next_height = self.next_height?.to_be_bytes();
-        Some([&[FORMAT][..], &next_height, &self.terms_end.to_be_bytes()].concat())
+    /// Something must have been recorded.
+    fn encode(self) -> Vec<u8> {
+        let next_height = self.next_height.unwrap_or(0).to_be_bytes();
+        [&[FORMAT][..], &next_height, &self.terms_end.to_be_bytes()].concat()
     }
 
-    /// Returns `None` for another format.
+    /// Returns `None` for an unknown format.
     fn decode(value: &[u8]) -> Option<Self> {
-        let (next_height, terms_end) = value.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+        let is_known = |it: &(&u8, _)| [FORMAT, FORMAT_WITH_IDS].contains(it.0);
+        let (&format, rest) = value.split_first().filter(is_known)?;
+        let (next_height, terms_end) = rest.split_first_chunk()?;
         Some(Self {
             next_height: Some(u64::from_be_bytes(*next_height)),
             terms_end: u64::from_be_bytes(terms_end.try_into().ok()?),
+            has_ids_in_tree: format == FORMAT_WITH_IDS,
         })
     }
 }
 
-type TransactionId = [u8; 32];
 /// Group ‖ member.
 type MemberKey = [u8; 16 + 16];
 /// Subject ‖ table ‖ bitwise-inverted location, so that the newest row sorts first.
@@ -280,9 +285,6 @@ const LOCATION_KEY_BYTES: usize = 17 + 1 + 16;
 type KnownKey = [u8; 17 + 1 + 32];
 /// Table ‖ row key ‖ height.
 type RetiredKey = [u8; 1 + 32 + 8];
-
-/// Height and position by transaction id.
-type TransactionLocations = HashMap<TransactionId, (u64, u32)>;
 
 /// Entries that have not been flushed yet.
 #[derive(Default)]
@@ -320,15 +322,9 @@ impl WriteBuffer {
         self.terms.prepend(&failed.terms);
     }
 
-    /// Adds all entries to a run, in the order of their keyspaces.
+    /// Adds the entries of the tree to a run, in the order of their keyspaces.
     fn write(&self, run: &mut AnyIngestion<'_>) -> lsm_tree::Result<()> {
-        let Self { transactions, members, rows, known, retired, terms } = self;
-        // Sort copies for cache locality. The first eight bytes almost always decide the order.
-        let first = |id: &TransactionId| id.first_chunk().copied().map(u64::from_be_bytes);
-        let mut ids: Vec<_> = transactions.iter().map(|(id, at)| (*id, *at)).collect();
-        ids.sort_unstable_by(|(a, _), (b, _)| first(a).cmp(&first(b)).then_with(|| a.cmp(b)));
-        let locations = ids.iter().map(|(id, at)| (id, encode_short_location(at.0, at.1)));
-        Keyspace::Transactions.write(run, locations)?;
+        let Self { transactions: _, members, rows, known, retired, terms } = self;
         Keyspace::Members.write(run, members.iter().map(|key| (key, [])))?;
         Keyspace::Rows.write(run, rows.iter().map(|(location, key)| (location, *key)))?;
         Keyspace::KnownRows.write(run, known.iter().map(|key| (key, [])))?;
@@ -358,6 +354,7 @@ impl MemoryLayers {
 pub struct Index {
     path: PathBuf,
     tree: Arc<Tree>,
+    transactions: Arc<Transactions>,
     memory: RwLock<MemoryLayers>,
     /// The size of the buffer that triggers a flush.
     buffer_bytes: usize,
@@ -383,10 +380,10 @@ impl Index {
     /// Opens the index in `dir`, or creates an empty one. If this fails because the directory is
     /// corrupt, call [`rebuild`](Self::rebuild).
     pub fn open(dir: &Path) -> Result<Self, IndexError> {
-        Self::open_with(dir, BLOCK_CACHE_BYTES, BUFFER_BYTES)
+        Self::open_with(dir, CACHE_BYTES, BUFFER_BYTES)
     }
 
-    /// Works like [`open`](Self::open), with a block cache of `cache_bytes` and a buffer of
+    /// Works like [`open`](Self::open), with `cache_bytes` for blocks and filters, and a buffer of
     /// `buffer_bytes`.
     pub fn open_with(
         dir: &Path,
@@ -406,22 +403,32 @@ impl Index {
             restart_interval: 16,
             has_markers: false,
         };
-        let tree =
-            Arc::new(Tree::open(dir, SharedCache::new(cache_bytes), layout).map_err(failed)?);
+        let cache = SharedCache::new(cache_bytes / 2);
+        let tree = Arc::new(Tree::open(dir, cache, layout).map_err(failed)?);
         let progress = match tree.get(PROGRESS_KEY).map_err(failed)? {
             Some(value) => Progress::decode(&value).ok_or_else(other_format)?,
             None => Progress::default(),
         };
-        Ok(Self {
+        let transactions = Transactions::open(dir, cache_bytes / 2);
+        let transactions = Arc::new(transactions.map_err(|error| failed(error.into()))?);
+        let compactor = Compactor::start(tree.clone(), transactions.clone());
+        let index = Self {
             path: dir.to_owned(),
             memory: RwLock::new(MemoryLayers { progress, ..MemoryLayers::default() }),
             buffer_bytes,
             flush: Mutex::default(),
             is_damaged: AtomicBool::new(false),
-            compactor: Compactor::start(tree.clone()).map_err(|error| failed(error.into()))?,
+            compactor: compactor.map_err(|error| failed(error.into()))?,
             _lock: lock,
             tree,
-        })
+            transactions,
+        };
+        index.migrate_transactions(progress)?;
+        // Ids from an earlier time would report recorded transactions as unknown.
+        if index.transactions.next_height() < progress.next_height {
+            return Err(IndexError::Malformed { path: index.path, what: "list of transactions" });
+        }
+        Ok(index)
     }
 
     /// Deletes `dir` and creates an empty index there. Use this when the index is corrupt or ahead
@@ -435,13 +442,10 @@ impl Index {
         }
     }
 
-    fn failed(&self, what: &'static str) -> impl Fn(lsm_tree::Error) -> IndexError {
+    fn failed<E: Into<lsm_tree::Error>>(&self, what: &'static str) -> impl Fn(E) -> IndexError {
         move |source| {
-            let is_damage = match &source {
-                lsm_tree::Error::Io(io) => is_data_loss(io),
-                _ => true,
-            };
-            self.is_damaged.fetch_or(what == "read" && is_damage, Ordering::Relaxed);
+            let source = source.into();
+            self.is_damaged.fetch_or(what == "read" && is_damage(&source), Ordering::Relaxed);
             IndexError::Store { what, path: self.path.clone(), source }
         }
     }
@@ -489,7 +493,8 @@ impl Index {
             memory.buffer.bytes() >= self.buffer_bytes
         };
         if full {
-            compaction::await_backlog(&self.tree).map_err(self.failed("compact"))?;
+            let waited = compaction::await_backlog(&self.tree, &self.transactions);
+            waited.map_err(self.failed("compact"))?;
             self.flush()?;
         }
         Ok(())
@@ -544,17 +549,19 @@ impl Index {
             memory.flushing = Some(buffer.clone());
             (buffer, memory.progress)
         };
-        self.write_run(&buffer, progress)?;
+        if let Some(next_height) = progress.next_height {
+            self.transactions.flush(&buffer, next_height).map_err(self.failed("write to"))?;
+            self.write_tree(&buffer, progress)?;
+        }
         self.compactor.wake();
         // The buffer is freed after the lock has been released.
         self.memory.write().flushing = None;
         Ok(())
     }
 
-    fn write_run(&self, buffer: &WriteBuffer, progress: Progress) -> Result<(), IndexError> {
-        let Some(progress) = progress.encode() else { return Ok(()) };
+    fn write_tree(&self, buffer: &WriteBuffer, progress: Progress) -> Result<(), IndexError> {
         let fill = |run: &mut AnyIngestion<'_>| {
-            run.write(PROGRESS_KEY, progress)?;
+            run.write(PROGRESS_KEY, progress.encode())?;
             buffer.write(run)
         };
         self.tree.write(|error| error, fill).map_err(self.failed("write to"))
@@ -572,7 +579,8 @@ impl Index {
     pub fn scrub(&self, should_continue: &mut dyn FnMut(usize) -> bool) -> Result<(), IndexError> {
         /// An iterator keeps the files that it reads from being deleted, so none lives for long.
         const BATCH: usize = 4_096;
-        let mut next = Some(Bound::<Slice>::Unbounded);
+        let goes_on = self.transactions.scrub(should_continue).map_err(self.failed("read"))?;
+        let mut next = goes_on.then_some(Bound::<Slice>::Unbounded);
         while let Some(from) = next.take() {
             for entry in self.tree.range((from, Bound::Unbounded)).take(BATCH) {
                 let (key, value) = entry.map_err(self.failed("read"))?;
@@ -596,9 +604,11 @@ impl Index {
     ) -> Result<(), IndexError> {
         self.flush()?;
         let pruning = Pruning { tree: self.tree.clone(), below, lifetime };
-        let is_kept = move |key: &[u8], value: &[u8]| match is_stopping() {
-            true => Err(io::ErrorKind::Interrupted.into()),
-            false => pruning.keeps(key, value).ok_or_else(|| io::ErrorKind::InvalidData.into()),
+        let check_running = move || compaction::interrupt_if(is_stopping());
+        self.transactions.prune(below, &check_running).map_err(self.failed("prune"))?;
+        let is_kept = move |key: &[u8], value: &[u8]| {
+            check_running()?;
+            Ok(pruning.keeps(key, value).ok_or(io::ErrorKind::InvalidData)?)
         };
         self.tree.retain(Box::new(is_kept)).map_err(self.failed("prune"))
     }
@@ -611,24 +621,6 @@ impl Index {
     /// Returns the highest indexed height, if any.
     pub fn indexed_height(&self) -> Option<u64> {
         self.next_height().and_then(|next| next.checked_sub(1))
-    }
-
-    /// Returns a transaction's height and position, if it is in an indexed block.
-    pub fn find_transaction(&self, id: &[u8; 32]) -> Result<Option<(u64, u32)>, IndexError> {
-        {
-            let memory = self.memory.read();
-            for buffer in memory.layers() {
-                if let Some(location) = buffer.transactions.get(id) {
-                    return Ok(Some(*location));
-                }
-            }
-        }
-        let Some(value) = self.get(Keyspace::Transactions, id)? else {
-            return Ok(None);
-        };
-        decode_short_location(&value)
-            .ok_or_else(|| self.malformed(Keyspace::Transactions))
-            .map(Some)
     }
 
     /// Returns up to `limit` of a group's members in id order, starting after `after`.
@@ -738,9 +730,7 @@ struct Pruning<L> {
 impl<L: Fn(&Subject, u8, &RowKey) -> Lifetime> Pruning<L> {
     /// Returns whether an entry of the tree stays, or `None` if that cannot be read.
     fn keeps(&self, key: &[u8], value: &[u8]) -> Option<bool> {
-        if Keyspace::Transactions.strip(key).is_some() {
-            Some(decode_short_location(value)?.0 >= self.below)
-        } else if let Some(location) = Keyspace::Rows.strip(key) {
+        if let Some(location) = Keyspace::Rows.strip(key) {
             self.keeps_row(location.try_into().ok()?, value.try_into().ok()?)
         } else if let Some(retired) = Keyspace::RetiredRows.strip(key) {
             Some(u64::from_be_bytes(*retired.last_chunk()?) >= self.below)
@@ -789,8 +779,9 @@ fn concat_key<const N: usize>(parts: [&[u8]; 3]) -> [u8; N] {
 
 fn location_key(subject: &Subject, table: u8, location: RowLocation) -> LocationKey {
     let RowLocation { height, position, row } = location;
-    let location = u128::from(height) << 64 | u128::from(position) << 32 | u128::from(row);
-    concat_key([subject, &[table], &(!location).to_be_bytes()])
+    let location: [u8; 16] =
+        concat_key([&encode_location(height, position), &row.to_be_bytes(), &[]]);
+    concat_key([subject, &[table], &location.map(|byte| !byte)])
 }
 
 fn known_key(subject: &Subject, table: u8, key: &RowKey) -> KnownKey {
@@ -837,7 +828,8 @@ mod tests {
 
     #[test]
     fn progress_of_another_format_version_is_rejected() {
-        let mut value = Progress { next_height: Some(7), terms_end: 5 }.encode().unwrap();
+        let mut value =
+            Progress { next_height: Some(7), terms_end: 5, ..Progress::default() }.encode();
         let decoded = Progress::decode(&value).unwrap();
         assert_eq!((decoded.next_height, decoded.terms_end), (Some(7), 5));
         assert!(Progress::decode(&value[..9]).is_none());

@@ -3,6 +3,8 @@
 
 use kanjo_store::faults::SeededRng;
 use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation};
+use kanjo_store::tree::{Layout, SharedCache, Tree};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -80,7 +82,8 @@ fn runs_are_compacted_in_the_background() {
         index.flush().unwrap();
     }
     let deadline = Instant::now() + Duration::from_secs(60);
-    while std::fs::read_dir(dir.path().join("tree/tables")).unwrap().count() > 10 {
+    let files = |below| std::fs::read_dir(dir.path().join(below)).unwrap().count();
+    while files("tree/tables") > 10 || files("transactions") > 10 {
         assert!(Instant::now() < deadline, "the runs stay");
         std::thread::sleep(Duration::from_millis(10));
     }
@@ -106,6 +109,105 @@ fn a_failed_flush_loses_nothing_and_can_be_repeated() {
     let index = Index::open(dir.path()).unwrap();
     assert_eq!(index.next_height(), Some(2));
     assert_finds(&index, 0..2, 10);
+}
+
+/// Writes a run of the tree as release 0.1.0 did, with the ids of `heights`, a member and `format`.
+fn write_ids_to_the_tree(dir: &Path, heights: std::ops::Range<u64>, format: u8) {
+    let progress = [&[format][..], &heights.end.to_be_bytes(), &[0; 8]].concat();
+    let mut entries = BTreeMap::from([(vec![0], progress), (vec![2; 33], Vec::new())]);
+    for (height, position) in heights.flat_map(|it| (0..10_u32).map(move |at| (it, at))) {
+        let location = height.to_be_bytes().into_iter().chain(position.to_be_bytes());
+        let key = [&[1][..], &id(height << 32 | u64::from(position))].concat();
+        entries.insert(key, location.skip_while(|byte| *byte == 0).collect());
+    }
+    let fill = |run: &mut lsm_tree::AnyIngestion<'_>| {
+        entries.into_iter().try_for_each(|(key, value)| run.write(key, value))
+    };
+    open_tree(dir).write(|error| error, fill).unwrap();
+}
+
+fn open_tree(dir: &Path) -> Tree {
+    let layout = Layout {
+        runs_before_compaction: 32,
+        table_bytes: 1 << 20,
+        block_bytes: 4 << 10,
+        restart_interval: 16,
+        has_markers: false,
+    };
+    Tree::open(dir, SharedCache::new(1 << 20), layout).unwrap()
+}
+
+#[test]
+fn an_index_of_the_first_release_keeps_its_entries_also_if_its_migration_is_interrupted() {
+    let dir = tempfile::tempdir().unwrap();
+    write_ids_to_the_tree(dir.path(), 0..4, 10);
+    // The second and third rounds begin as after a kill before and after the format has changed.
+    for format in [10, 10, 11] {
+        write_ids_to_the_tree(dir.path(), 4..9, format);
+        let index = Index::open(dir.path()).unwrap();
+        assert_eq!(index.next_height(), Some(9));
+        assert_finds(&index, 0..9, 10);
+        assert_eq!(index.members_of(&[2; 16], 9, None).unwrap(), [[2; 16]]);
+        drop(index);
+        let tree = open_tree(dir.path());
+        assert_eq!(tree.range([1]..[2]).count(), 0);
+        assert_eq!(tree.get(&[0]).unwrap().unwrap()[0], 11, "that release would find no id");
+    }
+}
+
+#[test]
+fn an_index_of_the_first_release_without_transactions_opens() {
+    let dir = tempfile::tempdir().unwrap();
+    write_ids_to_the_tree(dir.path(), 7..7, 10);
+    for _ in 0..2 {
+        assert_eq!(Index::open(dir.path()).unwrap().next_height(), Some(7));
+    }
+}
+
+#[test]
+fn ids_that_are_missing_or_from_an_earlier_time_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let manifest = dir.path().join("transactions/manifest");
+    let index = Index::open(dir.path()).unwrap();
+    index.record(0, &transactions(0, 10)).unwrap();
+    index.flush().unwrap();
+    let earlier = std::fs::read(&manifest).unwrap();
+    index.record(1, &transactions(1, 10)).unwrap();
+    index.flush().unwrap();
+    drop(index);
+    let is_refused = || matches!(Index::open(dir.path()), Err(IndexError::Malformed { .. }));
+    std::fs::write(&manifest, earlier).unwrap();
+    assert!(is_refused());
+    std::fs::remove_dir_all(dir.path().join("transactions")).unwrap();
+    assert!(is_refused());
+}
+
+#[test]
+fn a_scrub_reads_every_id_and_finds_damage_among_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::open(dir.path()).unwrap();
+    index.record(0, &transactions(0, 20_000)).unwrap();
+    index.flush().unwrap();
+    let scrub = |limit| {
+        let mut entries = 0;
+        let mut count = |_| {
+            entries += 1;
+            entries < limit
+        };
+        index.scrub(&mut count).map(|()| entries)
+    };
+    assert_eq!(scrub(99_999).unwrap(), 20_001, "the progress is an entry too");
+    assert_eq!(scrub(7).unwrap(), 7);
+
+    let mut files = Vec::new();
+    collect(&dir.path().join("transactions"), &mut files);
+    let run = files.iter().find(|it| it.extension().is_some_and(|it| it == "run")).unwrap();
+    let mut bytes = std::fs::read(run).unwrap();
+    bytes[500_000] ^= 1;
+    std::fs::write(run, bytes).unwrap();
+    assert!(!index.is_damaged());
+    assert!(scrub(99_999).is_err());
+    assert!(index.is_damaged());
 }
 
 #[test]
@@ -388,7 +490,7 @@ fn pruning_frees_the_disk_and_keeps_the_rows_that_are_still_needed() {
     };
     let bytes = || {
         let mut files = Vec::new();
-        collect(&dir.path().join("tree"), &mut files);
+        collect(dir.path(), &mut files);
         files.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum::<u64>()
     };
     assert!(index.prune(9, lifetime, || true).is_err());
