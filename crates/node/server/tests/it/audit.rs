@@ -15,7 +15,7 @@ use kanjo_types::block::vote_digest;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::stored::{Block, decode_signed};
 use kanjo_types::transaction::SignedTransaction;
-use kanjo_types::{Amount, Operation, Record, ResultCode, codec};
+use kanjo_types::{Amount, Operation, Record, ResultCode, batch_signature, codec};
 use std::sync::Arc;
 
 /// Returns a log of six blocks: the genesis, then payments, including failed ones and an issue.
@@ -186,6 +186,35 @@ fn a_changed_signature_is_detected() {
             (Forger::Voter, Some(0), words),
         ],
     );
+}
+
+#[test]
+fn a_batch_signature_that_has_passed_does_not_cover_a_changed_payment() {
+    let (ledger, disk) = (TestLedger::new(2), FaultyDisk::new(0));
+    let (mut config, clock) = (ledger.config(), Arc::new(kanjo_node::clock::SystemClock));
+    (config.block_interval_ms, config.closes_blocks_early) = (100, false);
+    let node = kanjo_node::start_with(config, Arc::new(disk.clone()), clock).expect("it starts");
+    let mut batch = Vec::from_iter((1..4).map(|amount| {
+        let mut signed = ledger.pay(0, 1, amount);
+        signed.body.version = 2;
+        signed
+    }));
+    let leaves = Vec::from_iter(batch.iter().map(|it| (it.body.id(), [9; 32])));
+    let (root, paths) = batch_signature::tree(&leaves).expect("a batch");
+    for (signed, path) in batch.iter_mut().zip(paths) {
+        signed.signatures[0].signature = key(0).sign(&root);
+        signed.signatures[0].assertion = Some(Box::new(path));
+    }
+    for group in [vec![ledger.pay(1, 0, 1)], vec![ledger.pay(1, 0, 2)], batch] {
+        assert!(submit_all(&client(&node), &group).iter().all(succeeded));
+    }
+    node.stop().expect("a clean stop");
+    ledger.assert_audit_clean(Arc::new(disk.clone()));
+
+    let mut forgery = Forgery::of(ledger, disk);
+    change_transaction(&mut forgery, 2, pay_more);
+    let finding = finding(&forgery.audit_as(Forger::Voter), FORGED_HEIGHT);
+    assert_eq!((finding.position, finding.record.as_str()), (Some(2), "signature"));
 }
 
 #[test]

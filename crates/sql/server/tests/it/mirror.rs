@@ -36,12 +36,12 @@ fn try_submit(node: &Node, seed: u8, operations: Vec<Operation>) -> Result<Trans
 }
 
 /// Submits a transaction of alice.
-fn submit(node: &Node, operations: Vec<Operation>) -> TransactionId {
+pub fn submit(node: &Node, operations: Vec<Operation>) -> TransactionId {
     try_submit(node, 1, operations).unwrap()
 }
 
 /// Returns payments of 1 JPY from alice to bob.
-fn payments(node: &Node, count: usize) -> Vec<Operation> {
+pub fn payments(node: &Node, count: usize) -> Vec<Operation> {
     let (from, to, reference) = (node.wallet("alice"), node.wallet("bob"), "x".repeat(60));
     vec![Operation::Transfer { token: TokenId(1), from, to, amount: Amount(1), reference }; count]
 }

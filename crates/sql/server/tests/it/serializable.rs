@@ -4,10 +4,13 @@
 
 use crate::common;
 use crate::histories;
+use crate::mirror::{payments, submit};
 
 use common::node::{Node, USERS};
 use common::text::{code, count, one};
 use histories::{TABLES, TransactionLog, edges, run, topological_order};
+use kanjo_types::Operation;
+use kanjo_types::label::LabelTarget;
 use std::collections::BTreeMap;
 
 const CLIENTS: usize = 6;
@@ -74,6 +77,26 @@ async fn index_searches_conflict_only_with_rows_that_enter_or_leave_their_range(
             "{first}; {second}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_search_for_an_order_number_conflicts_only_with_the_payment_that_takes_it() {
+    let node = Node::start();
+    let alice = node.connect("alice").await;
+    alice.batch_execute("CREATE TABLE log (n bigint)").await.unwrap();
+    let log = "BEGIN ISOLATION LEVEL SERIALIZABLE;
+        INSERT INTO log SELECT count(*) FROM external_ids WHERE external_id = 'order-2'";
+    for (taken, commits) in [("order-1", true), ("order-2", false), ("order-3", true)] {
+        alice.batch_execute(log).await.unwrap();
+        let (target, external_id) = (LabelTarget::Operation(0), Some(taken.into()));
+        let label =
+            Operation::Label { target, external_id, category: None, metadata: Default::default() };
+        submit(&node, [payments(&node, 1), vec![label]].concat());
+        let refusal = alice.batch_execute("COMMIT").await.err();
+        let state = refusal.as_ref().map(|it| it.code().unwrap().code());
+        assert_eq!(state, (!commits).then_some("40001"), "{taken}");
+    }
+    assert_eq!(one(&alice, "SELECT string_agg(n::text, ' ' ORDER BY n) FROM log").await, "0 1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
