@@ -1,4 +1,4 @@
-//! TLS 1.2 and 1.3 for servers and clients, with rustls on ring.
+//! TLS 1.2 and 1.3 for servers and clients, with rustls on AWS-LC.
 //!
 //! A client certificate is recognised by its fingerprint, not by its issuer: the handshake proves
 //! only that the client holds the certificate's key, and the [`Gate`](crate::Gate) looks it up like
@@ -27,9 +27,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use x509_certificate::X509Certificate;
 
-#[expect(deprecated, reason = "the post-quantum provider needs more than a C compiler to build")]
 static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
+    LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
 
 /// The operating system's certificate authorities, which are read on first use.
 static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
@@ -269,7 +268,7 @@ mod tests {
     use super::*;
     use crate::AuthDir;
     use crate::pki::{Authority, client_certificate};
-    use rustls::{ClientConnection, Connection, HandshakeKind, ServerConnection};
+    use rustls::{ClientConnection, Connection, HandshakeKind, NamedGroup, ServerConnection};
 
     /// Runs a full handshake, and returns the client's certificate as the server saw it.
     fn handshake(client: &ClientConfig, server: &ServerTls) -> Result<Vec<u8>, rustls::Error> {
@@ -309,6 +308,33 @@ mod tests {
         let client = ClientAuth { ca: Some(dir.ca()), ..ClientAuth::default() }.tls().unwrap();
         let kinds = [(); 2].map(|()| connect(client.clone(), &server).unwrap().handshake_kind());
         assert_eq!(kinds, [HandshakeKind::Full, HandshakeKind::Resumed].map(Some));
+    }
+
+    #[test]
+    fn the_key_exchange_is_post_quantum_unless_the_client_lacks_that() {
+        use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
+        let root = tempfile::tempdir().unwrap();
+        let dir = AuthDir::create(root.path()).unwrap();
+        Authority::open(&dir).unwrap().issue(&dir, &[], 1).unwrap();
+        let server = ServerTls::load(dir.certificate(), dir.certificate_key()).unwrap();
+        let outcome = |client| {
+            let connection = connect(client, &server).unwrap();
+            (
+                connection.negotiated_key_exchange_group().unwrap().name(),
+                connection.handshake_kind(),
+            )
+        };
+        let own = ClientAuth { ca: Some(dir.ca()), ..ClientAuth::default() }.tls().unwrap();
+        assert_eq!(outcome(own), (NamedGroup::X25519MLKEM768, Some(HandshakeKind::Full)));
+        for group in [X25519, SECP256R1, SECP384R1] {
+            let provider = CryptoProvider { kx_groups: vec![group], ..(**PROVIDER).clone() };
+            let older = ClientConfig::builder_with_provider(Arc::new(provider))
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(read_authorities(&[dir.ca()]).unwrap())
+                .with_no_client_auth();
+            assert_eq!(outcome(older), (group.name(), Some(HandshakeKind::Full)));
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use pgwire::api::auth::sasl::scram::ScramServerAuth;
 use pgwire::tokio::TlsAcceptor;
 use pgwire::tokio::tokio_rustls::rustls;
 use rustls::ServerConfig;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
@@ -62,9 +62,8 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-#[expect(deprecated, reason = "the post-quantum provider needs more than a C compiler to build")]
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 /// Reads the certificates in a PEM file. Fails if there are none.

@@ -17,9 +17,8 @@ fn case(name: &str) -> PathBuf {
 }
 
 /// Returns for TLS 1.2 and 1.3 whether a client gets through the handshake with a server.
-#[expect(deprecated, reason = "the provider that the product uses")]
 async fn connects(mut tls: ClientTls, host: &str, certificate: &str, key: &[u8]) -> [bool; 2] {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let key = provider.key_provider.load_private_key(PrivateKeyDer::from_pem_slice(key).unwrap());
     let chain = vec![CertificateDer::from_pem_file(case(certificate)).unwrap()];
     let identity = Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, key.unwrap())));
