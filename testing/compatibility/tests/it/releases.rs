@@ -3,7 +3,9 @@
 
 use kanjo_compatibility::{Fixture, entries, fixtures_dir, name_of, releases};
 use kanjo_harness::wait;
-use kanjo_types::protocol;
+use kanjo_store::index::Index;
+use kanjo_types::{TransactionId, protocol};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -205,6 +207,24 @@ fn a_standalone_ledger_rebuilds_its_state_store_and_index() {
             fs::remove_dir_all(fixture.nodes("financial")[0].join(derived)).unwrap();
         }
         assert_answers_and_continues(&fixture, "financial");
+    }
+}
+
+/// A node would hide a failed migration, because it rebuilds an index that does not open.
+#[test]
+fn an_index_opens_with_its_transactions() {
+    for fixture in Fixture::all() {
+        let index = Index::open(&fixture.nodes("financial")[0].join("index")).unwrap();
+        let records = fixture.records("recorded/financial.answers.jsonl");
+        let answers = records.iter().map(|record| &record["answer"]);
+        let located =
+            Vec::from_iter(answers.filter(|it| it["id"].is_string() && it["position"].is_u64()));
+        assert!(!located.is_empty());
+        for answer in located {
+            let id: TransactionId = answer["id"].as_str().unwrap().parse().unwrap();
+            let found = index.find_transaction(&id.0.0).unwrap();
+            assert_eq!(json!(found), json!([answer["height"], answer["position"]]));
+        }
     }
 }
 
