@@ -97,6 +97,26 @@ fn customers_are_found_by_their_unique_external_id() {
 }
 
 #[test]
+fn an_order_number_is_proven_present_or_absent_by_its_text() {
+    let fixture = Fixture::with(&["alice"]);
+    fixture.run_ok(&format!("{PAY} --external-id 2027/a..b@shop"));
+    let check = |key: &str| {
+        format!("proof check id.proof --genesis ledger/genesis.json --expect external_ids:{key}")
+    };
+    for (key, fact) in [
+        ("operator/payment/2027/a..b@shop", "external id \"2027/a..b@shop\""),
+        ("operator/payment/2027", "there is no row"),
+        ("operator/user/2027/a..b@shop", "there is no row"),
+        ("alice/payment/2027/a..b@shop", "there is no row"),
+    ] {
+        fixture.run_ok(&format!("proof record external_ids {key} --out id.proof"));
+        assert!(fixture.run_ok(&check(key)).contains(fact), "{key}");
+        fixture.refused(&check("operator/payment/other"), "wrong_subject");
+    }
+    fixture.usage("proof record external_ids 2027");
+}
+
+#[test]
 fn a_payment_is_refunded_in_parts_and_the_emptied_wallet_is_closed() {
     let fixture = Fixture::with(&["alice"]);
     let paid = fixture.json(&format!("{PAY} --external-id order-1"));

@@ -113,7 +113,8 @@ pub enum ProofCommand {
         authorities; SYMBOL/WALLET, SYMBOL/USER or SYMBOL/* in freezes; TX/SYMBOL in reversals;\n\
         USER/NAME in attributes; ADDRESS in evm_accounts; ADDRESS/SLOT in evm_storage; a hash in\n\
         evm_code and evm_receipts; NAME in bridges; NAME/SYMBOL in bridge_tokens; NAME/outbound/N or\n\
-        NAME/inbound/N in bridge_transfers; or 64 hexadecimal digits.")]
+        NAME/inbound/N in bridge_transfers; USER/payment/ID, USER/user/ID or USER/wallet/ID in\n\
+        external_ids, where USER gave the id; or 64 hexadecimal digits.")]
     Record {
         /// Table, such as bundles, actions, terms, freezes, claims.
         #[arg(value_parser = parse_table)]

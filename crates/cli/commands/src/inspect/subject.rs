@@ -7,7 +7,7 @@ use kanjo_cli_kit::home::AddressBook;
 use kanjo_cli_kit::parse::ArgError;
 use kanjo_proof::Subject;
 use kanjo_types::bridge::BridgeDirection::{Inbound, Outbound};
-use kanjo_types::label::LabelSubject;
+use kanjo_types::label::{LabelKind, LabelSubject};
 use kanjo_types::money::{FreezeTarget, Role, Scope};
 use kanjo_types::record::{KeyForm, RowKey};
 use kanjo_types::{Genesis, Hash, RelationId, Table, TokenId};
@@ -72,6 +72,10 @@ pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject>
         table => parse_table(table).map_err(|_| usage())?,
     };
     let row = |key| row_key(names, table, key);
+    // An external id is free text, such as an email address.
+    if table == Table::ExternalIds && key.contains('/') {
+        return Ok(Subject::Row { table, key: row(key)? });
+    }
     Ok(match (key.split_once(".."), key.rsplit_once('@')) {
         (Some((from, to)), _) => Subject::Range { table, from: row(from)?, to: row(to)? },
         (_, Some((key, version))) => {
@@ -111,6 +115,17 @@ fn authority_key(names: &Names<'_>, scope: &str, role: &str) -> CliResult<RowKey
     let role =
         parse_role(role).ok_or_else(|| CliError::usage(format!("'{role}' is not a token role")))?;
     Ok(RowKey::authority(Scope::Token((names.token)(scope)?), role))
+}
+
+/// Parses `NAMESPACE/KIND/ID`. The id may have slashes of its own.
+fn external_id_key(book: &AddressBook, text: &str) -> CliResult<RowKey> {
+    let (namespace, kind, id) = match text.splitn(3, '/').collect::<Vec<_>>()[..] {
+        [namespace, "user", id] => (namespace, LabelKind::User, id),
+        [namespace, "wallet", id] => (namespace, LabelKind::Wallet, id),
+        [namespace, "payment", id] => (namespace, LabelKind::Payment, id),
+        _ => return Err(not_a_key(Table::ExternalIds, text)),
+    };
+    Ok(RowKey::external_id(kind, id, book.user(namespace)?))
 }
 
 fn not_a_key(table: Table, text: &str) -> CliError {
@@ -182,6 +197,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
             ("wallet", wallet) => LabelSubject::Wallet(book.wallet(wallet)?),
             _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
         })),
+        KeyForm::Opaque if table == Table::ExternalIds => external_id_key(book, text),
         KeyForm::UserRow | KeyForm::Opaque => {
             let table = table.name();
             Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))
