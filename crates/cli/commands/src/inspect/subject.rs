@@ -117,6 +117,14 @@ fn authority_key(names: &Names<'_>, scope: &str, role: &str) -> CliResult<RowKey
     Ok(RowKey::authority(Scope::Token((names.token)(scope)?), role))
 }
 
+fn label_key(book: &AddressBook, kind: &str, name: &str) -> CliResult<RowKey> {
+    Ok(RowKey::label(match kind {
+        "user" => LabelSubject::User(book.user(name)?),
+        "wallet" => LabelSubject::Wallet(book.wallet(name)?),
+        _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
+    }))
+}
+
 /// Parses `NAMESPACE/KIND/ID`. The id may have slashes of its own.
 fn external_id_key(book: &AddressBook, text: &str) -> CliResult<RowKey> {
     let (namespace, kind, id) = match text.splitn(3, '/').collect::<Vec<_>>()[..] {
@@ -192,11 +200,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         KeyForm::Epoch => Ok(RowKey::epoch(number(text)?)),
         KeyForm::Relation => Ok(RowKey::relation(RelationId(number(text)?))),
         KeyForm::Payment => Ok(RowKey::refund(text.parse().map_err(bad_id)?)),
-        KeyForm::Label => Ok(RowKey::label(match parts()? {
-            ("user", user) => LabelSubject::User(book.user(user)?),
-            ("wallet", wallet) => LabelSubject::Wallet(book.wallet(wallet)?),
-            _ => return Err(CliError::usage("a key of labels is user/NAME or wallet/NAME")),
-        })),
+        KeyForm::Label => parts().and_then(|(kind, name)| label_key(book, kind, name)),
         KeyForm::Opaque if table == Table::ExternalIds => external_id_key(book, text),
         KeyForm::UserRow | KeyForm::Opaque => {
             let table = table.name();
