@@ -15,10 +15,12 @@ mod cluster_report;
 mod energy;
 pub mod growth;
 mod join;
+mod ledgers;
 pub mod members;
 pub mod metrics;
 mod netting;
 pub mod node;
+mod orders;
 mod paced;
 mod payment_file;
 pub mod prepare;
@@ -78,6 +80,12 @@ pub enum BenchCommand {
         Starts three members. For each number of payments, it wipes a follower, pays, waits until\n\
         the payments have left the idempotency window, and times the follower's return.")]
     Join(join::JoinArgs),
+    /// Measure the orders that several ledgers carry together, with one CPU quota for each node.
+    #[command(after_help = "Example:\n  kanjo bench ledgers\n  \
+        kanjo bench ledgers --ledgers 1,4,8 --json\n\n\
+        Each ledger is a cluster under full load. Its customers pay only each other. The quotas\n\
+        need control groups, and so usually root. Afterwards the balances are checked.")]
+    Ledgers(ledgers::LedgersArgs),
     /// Compare decentralised netting (ring, masked ring, hidden round) with a central solver.
     #[command(after_help = "Example:\n  kanjo bench netting\n  \
         kanjo bench netting --banks 32 --obligations 40000 --dropouts 3 --json\n\n\
@@ -185,6 +193,7 @@ pub fn run(ctx: &Context, command: &BenchCommand) -> CliResult {
         BenchCommand::Apps(args) => apps::run(ctx, args),
         BenchCommand::Growth(args) => growth::run(ctx, args),
         BenchCommand::Join(args) => join::run(ctx, args),
+        BenchCommand::Ledgers(args) => ledgers::run(ctx, args),
         BenchCommand::Netting(args) => netting::run(ctx, args),
         BenchCommand::Rotation(args) => rotation::run(ctx, args),
         BenchCommand::Routes(args) => routes::run(ctx, args),

@@ -98,6 +98,29 @@ fn the_steady_benchmark_alternates_who_signs() {
     assert_eq!(json[0]["postgresql"][1].is_u64(), kanjo_testing::postgres::find().is_some());
 }
 
+/// A plain directory stands in for the control group, so no quota applies. Whether the run counts
+/// depends on the machine, but it has results only if every order succeeds and the balances agree.
+#[test]
+fn the_ledgers_benchmark_gives_each_member_a_group_and_loads_every_ledger() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let run = |options: &str| {
+        let mut command = kanjo(dir.path(), &["bench", "ledgers", "--accounts", "9"]);
+        let output = command.args(options.split(' ')).output().expect("it runs");
+        serde_json::from_slice::<Value>(&output.stdout).expect("one JSON document")
+    };
+    let json = run("--ledgers 2 --seconds 1 --control-group .");
+    let quotas = column(&json[0]["ledgers"], "quota_percent");
+    assert!(quotas[1][0].is_u64() && quotas[2].is_null(), "{json:#}");
+    let member = |ledger| {
+        let path = dir.path().join(format!("kanjo-bench-{ledger}-0/cgroup.procs"));
+        std::fs::read_to_string(path).expect("a process was added")
+    };
+    assert_ne!(member(0), member(1));
+
+    assert_eq!(run("--control-group missing")["error"]["code"], "control_group");
+    assert_eq!(run("--ledgers 64 --nodes 9 --cpu-percent 6400")["error"]["code"], "usage");
+}
+
 /// The benchmark fails unless the rotation finishes and every payment succeeds.
 #[test]
 fn the_rotation_benchmark_rotates_every_customer() {

@@ -1,11 +1,11 @@
 //! `kanjo bench steady`: the rate of orders once a ledger has a long history, compared with its
 //! first rate, and with PostgreSQL and TigerBeetle in the same run.
 
-mod orders;
 mod tigerbeetle;
 
 use super::apps::postgresql::Baseline;
 use super::metrics::{LoadResult, MetricsSample, anonymous_memory};
+use super::orders::{Orders, Signing};
 use super::{accounts, bar, count, finish, node, scratch_dir};
 use crate::report::{Section, optional};
 use clap::Args;
@@ -16,7 +16,6 @@ use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::format::{bytes, increase, per_second};
 use kanjo_cli_kit::output::text::{grouped, note};
 use kanjo_cli_operate::init::GenesisPlan;
-use orders::{Orders, Signing};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
