@@ -62,6 +62,14 @@ pub fn is_damage(error: &Error) -> bool {
         || error.raw_os_error().is_none() && error.kind() != io::ErrorKind::Interrupted
 }
 
+/// Returns the error with which a compaction gives up, if it should.
+pub(crate) fn interrupt_if(is_stopping: bool) -> io::Result<()> {
+    match is_stopping {
+        true => Err(io::Error::new(io::ErrorKind::Interrupted, "the node is stopping")),
+        false => Ok(()),
+    }
+}
+
 /// The cached blocks and the open files of one tree or of several.
 #[derive(Clone)]
 pub struct SharedCache(Arc<lsm_tree::Cache>, Arc<lsm_tree::DescriptorTable>);

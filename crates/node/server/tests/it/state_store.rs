@@ -12,6 +12,7 @@ use crate::common::*;
 use kanjo_api::SubmitOutcome;
 use kanjo_api::books::TrialBalance;
 use kanjo_api::journal::AccountKind;
+use kanjo_client::{Client, ClientError};
 use kanjo_node::audit::{self, Workspace};
 use kanjo_node::persist::data::mark_original;
 use kanjo_node::{Config, RunningNode, StopReason};
@@ -22,7 +23,9 @@ use kanjo_testing::{copy_dir, damage_files};
 use kanjo_types::genesis::GenesisToken;
 use kanjo_types::label::{LabelKind, LabelTarget};
 use kanjo_types::record::RowKey;
-use kanjo_types::{Amount, Operation, PendingId, SignedTransaction, UserId, WalletId};
+use kanjo_types::{
+    Amount, Operation, PendingId, SignedTransaction, TransactionId, UserId, WalletId,
+};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
@@ -279,7 +282,24 @@ fn a_store_that_is_damaged_while_the_node_runs_denies_no_row_and_is_rebuilt() {
 }
 
 #[test]
-fn an_index_that_is_damaged_while_the_node_runs_is_rebuilt() {
+fn the_ids_of_an_index_that_are_damaged_while_the_node_runs_are_rebuilt() {
+    assert_index_is_rebuilt("index/transactions", |reader, _, ids| {
+        ids.iter().find_map(|id| reader.transaction(*id).err())
+    });
+}
+
+#[test]
+fn the_tree_of_an_index_that_is_damaged_while_the_node_runs_is_rebuilt() {
+    assert_index_is_rebuilt("index/tree/tables", |reader, users, _| {
+        users.iter().find_map(|user| reader.user(*user).err())
+    });
+}
+
+/// Damages the files in `dir` under a running node. `first_error` reads until it meets them.
+fn assert_index_is_rebuilt(
+    dir: &str,
+    first_error: fn(&Client, &[UserId], &[TransactionId]) -> Option<ClientError>,
+) {
     let ledger = TestLedger::new(4);
     let listen = ([127, 0, 0, 1], kanjo_testing::free_port()).into();
     let start = || kanjo_node::start(Config { listen, ..uncached(&ledger) }).unwrap();
@@ -288,14 +308,13 @@ fn an_index_that_is_damaged_while_the_node_runs_is_rebuilt() {
     // Stopping writes the index to disk, and the next start reads only its first block.
     node.stop().unwrap();
     let node = start();
-    for file in fs::read_dir(ledger.data().join("index/transactions")).unwrap() {
+    for file in fs::read_dir(ledger.data().join(dir)).unwrap() {
         let path = file.unwrap().path();
         let inverted: Vec<u8> = fs::read(&path).unwrap().iter().map(|byte| !byte).collect();
         fs::write(path, inverted).unwrap();
     }
-    let reader = client(&node);
-    let mut ids = model.acknowledged.iter().map(|(transaction, _)| transaction.body.id());
-    let error = ids.find_map(|id| reader.transaction(id).err()).expect("a read meets the damage");
+    let ids = Vec::from_iter(model.acknowledged.iter().map(|(it, _)| it.body.id()));
+    let error = first_error(&client(&node), &ledger.users, &ids).expect("a read meets the damage");
     assert_eq!(error.code(), Some("index_error"));
     wait_until("the node stops for a restart", || node.has_stopped());
     let node = node.restart().expect("it is standalone").expect("it starts");

@@ -5,7 +5,7 @@
 //! input runs remain and are compacted after the next open.
 
 use super::transactions::Transactions;
-use crate::tree::Tree;
+use crate::tree::{Tree, interrupt_if};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,11 +54,6 @@ impl Drop for Compactor {
             let _ = thread.join();
         }
     }
-}
-
-/// Returns the error with which a compaction gives up, if it should.
-pub(super) fn interrupt_if(is_stopping: bool) -> io::Result<()> {
-    if is_stopping { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
 }
 
 fn run(tree: &Tree, ids: &Transactions, is_closing: &Arc<AtomicBool>, wake_ups: &Receiver<()>) {

@@ -30,7 +30,7 @@ mod transactions;
 pub use terms::TermMatches;
 
 use crate::disk::{Disk as _, DiskLock, RealDisk};
-use crate::tree::{Layout, SharedCache, Tree, is_damage};
+use crate::tree::{Layout, SharedCache, Tree, interrupt_if, is_damage};
 use compaction::Compactor;
 use lsm_tree::{AnyIngestion, Slice};
 use parking_lot::{Mutex, RwLock};
@@ -252,27 +252,22 @@ struct Progress {
     next_height: Option<u64>,
     /// The height after the last block whose terms are recorded.
     terms_end: u64,
-    /// Whether the tree had [`FORMAT_WITH_IDS`] when it was opened.
-    has_ids_in_tree: bool,
 }
 
 impl Progress {
-    /// Something must have been recorded.
-    fn encode(self) -> Vec<u8> {
-        let next_height = self.next_height.unwrap_or(0).to_be_bytes();
-        [&[FORMAT][..], &next_height, &self.terms_end.to_be_bytes()].concat()
+    /// Returns `None` if nothing has been recorded.
+    fn encode(self) -> Option<Vec<u8>> {
+        let next_height = self.next_height?.to_be_bytes();
+        Some([&[FORMAT][..], &next_height, &self.terms_end.to_be_bytes()].concat())
     }
 
-    /// Returns `None` for an unknown format.
-    fn decode(value: &[u8]) -> Option<Self> {
+    /// Returns the format too, or `None` if that is unknown.
+    fn decode(value: &[u8]) -> Option<(u8, Self)> {
         let is_known = |it: &(&u8, _)| [FORMAT, FORMAT_WITH_IDS].contains(it.0);
         let (&format, rest) = value.split_first().filter(is_known)?;
         let (next_height, terms_end) = rest.split_first_chunk()?;
-        Some(Self {
-            next_height: Some(u64::from_be_bytes(*next_height)),
-            terms_end: u64::from_be_bytes(terms_end.try_into().ok()?),
-            has_ids_in_tree: format == FORMAT_WITH_IDS,
-        })
+        let terms_end = u64::from_be_bytes(terms_end.try_into().ok()?);
+        Some((format, Self { next_height: Some(u64::from_be_bytes(*next_height)), terms_end }))
     }
 }
 
@@ -405,9 +400,9 @@ impl Index {
         };
         let cache = SharedCache::new(cache_bytes / 2);
         let tree = Arc::new(Tree::open(dir, cache, layout).map_err(failed)?);
-        let progress = match tree.get(PROGRESS_KEY).map_err(failed)? {
+        let (format, progress) = match tree.get(PROGRESS_KEY).map_err(failed)? {
             Some(value) => Progress::decode(&value).ok_or_else(other_format)?,
-            None => Progress::default(),
+            None => (FORMAT, Progress::default()),
         };
         let transactions = Transactions::open(dir, cache_bytes / 2);
         let transactions = Arc::new(transactions.map_err(|error| failed(error.into()))?);
@@ -423,7 +418,7 @@ impl Index {
             tree,
             transactions,
         };
-        index.migrate_transactions(progress)?;
+        index.migrate_transactions(format, progress)?;
         // Ids from an earlier time would report recorded transactions as unknown.
         if index.transactions.next_height() < progress.next_height {
             return Err(IndexError::Malformed { path: index.path, what: "list of transactions" });
@@ -561,7 +556,7 @@ impl Index {
 
     fn write_tree(&self, buffer: &WriteBuffer, progress: Progress) -> Result<(), IndexError> {
         let fill = |run: &mut AnyIngestion<'_>| {
-            run.write(PROGRESS_KEY, progress.encode())?;
+            progress.encode().map_or(Ok(()), |value| run.write(PROGRESS_KEY, value))?;
             buffer.write(run)
         };
         self.tree.write(|error| error, fill).map_err(self.failed("write to"))
@@ -604,7 +599,7 @@ impl Index {
     ) -> Result<(), IndexError> {
         self.flush()?;
         let pruning = Pruning { tree: self.tree.clone(), below, lifetime };
-        let check_running = move || compaction::interrupt_if(is_stopping());
+        let check_running = move || interrupt_if(is_stopping());
         self.transactions.prune(below, &check_running).map_err(self.failed("prune"))?;
         let is_kept = move |key: &[u8], value: &[u8]| {
             check_running()?;
@@ -828,10 +823,9 @@ mod tests {
 
     #[test]
     fn progress_of_another_format_version_is_rejected() {
-        let mut value =
-            Progress { next_height: Some(7), terms_end: 5, ..Progress::default() }.encode();
-        let decoded = Progress::decode(&value).unwrap();
-        assert_eq!((decoded.next_height, decoded.terms_end), (Some(7), 5));
+        let mut value = Progress { next_height: Some(7), terms_end: 5 }.encode().unwrap();
+        let (format, decoded) = Progress::decode(&value).unwrap();
+        assert_eq!((format, decoded.next_height, decoded.terms_end), (FORMAT, Some(7), 5));
         assert!(Progress::decode(&value[..9]).is_none());
         value[0] += 1;
         assert!(Progress::decode(&value).is_none());

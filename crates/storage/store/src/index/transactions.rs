@@ -7,7 +7,7 @@
 //! - A flush writes the ids before the tree, so they cover every block below its progress. After a
 //!   crash they can cover later ones too, which are final.
 
-use super::{Index, IndexError, Keyspace, Progress, concat_key};
+use super::{FORMAT_WITH_IDS, Index, IndexError, Keyspace, Progress, concat_key};
 use super::{WriteBuffer, decode_short_location, encode_short_location};
 use crate::hashed::HashedStore;
 use hashbrown::HashMap;
@@ -115,9 +115,13 @@ impl Index {
 
     /// Moves the ids out of the tree, where format 10 has them. It can be interrupted at any point
     /// and is then repeated, because they leave the tree last.
-    pub(super) fn migrate_transactions(&self, progress: Progress) -> Result<(), IndexError> {
+    pub(super) fn migrate_transactions(
+        &self,
+        format: u8,
+        progress: Progress,
+    ) -> Result<(), IndexError> {
         let mut ids = self.range(Keyspace::Transactions, [0; 32]..=[u8::MAX; 32]).peekable();
-        let is_due = progress.has_ids_in_tree || ids.peek().is_some();
+        let is_due = format == FORMAT_WITH_IDS || ids.peek().is_some();
         let Some(next_height) = progress.next_height.filter(|_| is_due) else { return Ok(()) };
         let ids = ids.map(|entry| entry.map_err(|error| io::Error::other(error).into()));
         self.transactions.write(ids, next_height).map_err(self.failed("migrate"))?;

@@ -1,7 +1,7 @@
 //! The files of one [part](Part) of the state store: an LSM tree, or sorted runs if it is hashed.
 
 use crate::hashed::HashedStore;
-use crate::tree::{Error, Layout, SharedCache, Tree};
+use crate::tree::{Error, Layout, SharedCache, Tree, interrupt_if};
 use kanjo_cache::{Pair, Part, Sink, StoreError};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -140,10 +140,7 @@ impl PartStore {
     /// Runs one compaction if one is due, and returns whether it was. It drops the entries that had
     /// expired by `time_ms`.
     pub(super) fn compact(&self, time_ms: u64, stop: Option<StopSignal>) -> Result<bool> {
-        let check_running = move || match stop.as_ref().is_some_and(|is_stopping| is_stopping()) {
-            true => Err(io::Error::new(io::ErrorKind::Interrupted, "the node is stopping")),
-            false => Ok(()),
-        };
+        let check_running = move || interrupt_if(stop.as_ref().is_some_and(|it| it()));
         match self {
             Self::Tree(tree) => tree.compact(Box::new(move |_, _| check_running().map(|()| true))),
             Self::Hashed(runs) => Ok(runs.compact(time_ms, check_running)?),

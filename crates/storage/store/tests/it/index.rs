@@ -6,6 +6,8 @@ use kanjo_store::index::{Index, IndexEntry, IndexError, Lifetime, RowLocation};
 use kanjo_store::tree::{Layout, SharedCache, Tree};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 fn id(n: u64) -> [u8; 32] {
@@ -496,6 +498,16 @@ fn pruning_frees_the_disk_and_keeps_the_rows_that_are_still_needed() {
     assert!(index.prune(9, lifetime, || true).is_err());
     assert_finds(&index, 0..10, 10);
     let before = bytes();
+    // Rows are examined only in the tree, so this stops after the ids have been pruned.
+    let has_seen_row = Arc::new(AtomicBool::new(false));
+    let seen = has_seen_row.clone();
+    let watched = move |subject: &[u8; 17], table, key: &[u8; 32]| {
+        seen.store(true, Ordering::Relaxed);
+        lifetime(subject, table, key)
+    };
+    assert!(index.prune(9, watched, move || has_seen_row.load(Ordering::Relaxed)).is_err());
+    assert_eq!(pages(&index, 0, 5, 9).len(), 4);
+    assert!(!index.is_damaged());
     index.prune(9, lifetime, || false).unwrap();
     assert!(bytes() < before / 3, "{} of {before}", bytes());
     assert_eq!(index.find_transaction(&id(8 << 32)).unwrap(), None);
