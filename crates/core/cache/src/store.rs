@@ -15,6 +15,9 @@ pub enum StoreError {
     /// Stored data is lost or wrong. The store must be rebuilt.
     #[error("the state store is damaged: {0}")]
     Damaged(Arc<dyn std::error::Error + Send + Sync>),
+    /// Another release has written the store, so it must be rebuilt. Only opening reports this.
+    #[error("the state store has the format of another release")]
+    OtherFormat,
     /// The store cannot be used at present, for example because the disk is full.
     #[error("the state store cannot be used: {0}")]
     Unavailable(Arc<dyn std::error::Error + Send + Sync>),

@@ -137,13 +137,13 @@ impl DiskStore {
     pub fn open(dir: &Path, cache_bytes: usize) -> Result<(Self, Option<StoreError>), StoreError> {
         remove_all(&dir.join("scratch")).map_err(|error| classify(dir, error))?;
         match Self::open_intact(dir, cache_bytes) {
-            Err(damage @ StoreError::Damaged(_)) => {
+            Err(reason @ (StoreError::Damaged(_) | StoreError::OtherFormat)) => {
                 // The height stays: it shows how far the log must reach.
                 let parts = Part::ALL.map(|part| entries_dir(dir, part));
                 let mut paths = parts.into_iter().rev().chain([dir.join("damaged")]);
                 let removed = paths.try_for_each(|path| remove_all(&path));
                 removed.map_err(|error| classify(dir, error))?;
-                Ok((Self::open_intact(dir, cache_bytes)?, Some(damage)))
+                Ok((Self::open_intact(dir, cache_bytes)?, Some(reason)))
             }
             opened => Ok((opened?, None)),
         }
@@ -178,8 +178,7 @@ impl DiskStore {
     /// Returns the ages that the parts had when `part` was last written.
     fn recorded_ages(&self, part: Part) -> Result<Option<Ages>, StoreError> {
         let record = self.part(part).record().map_err(self.failed())?;
-        let other_format = || StoreError::damaged("it has another format");
-        record.map(|record| Ages::decode(&record).ok_or_else(other_format)).transpose()
+        record.map(|record| Ages::decode(&record).ok_or(StoreError::OtherFormat)).transpose()
     }
 
     #[expect(clippy::indexing_slicing, reason = "there is a store for each part")]

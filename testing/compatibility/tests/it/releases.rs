@@ -4,6 +4,7 @@
 use kanjo_compatibility::{Fixture, entries, fixtures_dir, name_of, releases};
 use kanjo_harness::wait;
 use kanjo_store::index::Index;
+use kanjo_store::state::DiskStore;
 use kanjo_types::{TransactionId, protocol};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -207,6 +208,15 @@ fn a_standalone_ledger_rebuilds_its_state_store_and_index() {
             fs::remove_dir_all(fixture.nodes("financial")[0].join(derived)).unwrap();
         }
         assert_answers_and_continues(&fixture, "financial");
+    }
+}
+
+#[test]
+fn an_upgrade_does_not_call_the_state_store_damaged() {
+    for fixture in Fixture::all() {
+        let (_, reason) = DiskStore::open(&fixture.nodes("financial")[0].join("state"), 0).unwrap();
+        let reason = reason.map(|it| it.to_string());
+        assert!(reason.as_ref().is_none_or(|it| it.ends_with("another release")), "{reason:?}");
     }
 }
 
