@@ -96,13 +96,13 @@ pub enum ClockProblem {
     /// The wall clock has jumped. This is the only problem that does not stop block production.
     #[error(
         "the system clock has jumped and is ignored; correct it or, if it is right, run \
-        'kanjo node confirm-clock'"
+        'kanjo node confirm-clock TIME' with the time in UTC"
     )]
     Jumped,
     /// The wall clock was implausible at startup.
     #[error(
         "the system clock is far from the time at which this node last ran; correct it or, if it \
-        is right, run 'kanjo node confirm-clock'"
+        is right, run 'kanjo node confirm-clock TIME' with the time in UTC"
     )]
     Unconfirmed,
     /// No majority of the members is known to have the same time.
