@@ -754,6 +754,7 @@ impl RowKeyLine {
                 })
             }
             KeyForm::Reversal
+            | KeyForm::ExternalId
             | KeyForm::Payment
             | KeyForm::EvmAccount
             | KeyForm::EvmHash

@@ -66,6 +66,7 @@ pub(super) fn parse_key(api: &Api, table: Table, text: &str) -> Result<RowKey, A
         | KeyForm::Freeze
         | KeyForm::Reversal
         | KeyForm::Attribute
+        | KeyForm::ExternalId
         | KeyForm::UserRow
         | KeyForm::NettingAccount
         | KeyForm::EvmStorage

@@ -73,7 +73,7 @@ pub(super) fn parse_subject(names: &Names<'_>, text: &str) -> CliResult<Subject>
     };
     let row = |key| row_key(names, table, key);
     // An external id is free text, such as an email address.
-    if table == Table::ExternalIds && key.contains('/') {
+    if table.descriptor().key_form == KeyForm::ExternalId && key.contains('/') {
         return Ok(Subject::Row { table, key: row(key)? });
     }
     Ok(match (key.split_once(".."), key.rsplit_once('@')) {
@@ -201,7 +201,7 @@ pub(super) fn row_key(names: &Names<'_>, table: Table, text: &str) -> CliResult<
         KeyForm::Relation => Ok(RowKey::relation(RelationId(number(text)?))),
         KeyForm::Payment => Ok(RowKey::refund(text.parse().map_err(bad_id)?)),
         KeyForm::Label => parts().and_then(|(kind, name)| label_key(book, kind, name)),
-        KeyForm::Opaque if table == Table::ExternalIds => external_id_key(book, text),
+        KeyForm::ExternalId => external_id_key(book, text),
         KeyForm::UserRow | KeyForm::Opaque => {
             let table = table.name();
             Err(CliError::usage(format!("a key of {table} must be 64 hexadecimal digits")))

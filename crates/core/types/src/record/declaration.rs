@@ -60,6 +60,8 @@ pub enum KeyForm {
     NettingAccount,
     /// A user or a wallet.
     Label,
+    /// A digest of a kind and an external id, and a namespace.
+    ExternalId,
     /// A payment id.
     Payment,
     /// A digest of an EVM address.

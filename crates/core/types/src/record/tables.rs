@@ -435,7 +435,7 @@ tables! {
         /// External ids, by a digest of the kind and the id, and then by namespace.
         ExternalIds = 23, "external_ids", ExternalId(ExternalIdRecord) {
             key: (|it| RowKey::external_id(it.subject.kind(), &it.external_id, it.namespace)),
-            key_form: KeyForm::Opaque,
+            key_form: KeyForm::ExternalId,
             plural: "external ids", row_text: None,
             unknown: UnknownRow::Record,
             subjects: |it| { User: [it.namespace] },
