@@ -7,7 +7,7 @@ use crate::selection::{self, Test, TestSet};
 use crate::tools::MissingTools;
 use crate::tools::table::{CHROMIUM, CLIPPY, LINTS, NEXTEST, NODE, RUSTFMT, TESTS};
 use crate::workspace::Workspace;
-use crate::{changed, libraries, lint, long, nextest, quick, tools, web};
+use crate::{changed, libraries, lint, long, nextest, quick, runner, tools, web};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use std::path::Path;
@@ -27,6 +27,12 @@ pub struct Filter {
 impl Filter {
     fn text(&self) -> &str {
         self.text.as_deref().unwrap_or_default()
+    }
+
+    /// Runs those tests of a nextest command that pass the filter.
+    fn run(&self, command: &mut Command, results: &mut Results) -> Result<()> {
+        command.env("NEXTEST_TEST_THREADS", runner::tests_at_once()?.to_string());
+        nextest::run(command.args(&self.text).args(&self.options), results)
     }
 }
 
@@ -93,7 +99,7 @@ fn run_with_own_tools(
         let except = except.among(&programs);
         command.arg(format!("--filterset={} - {}", set.filterset(), except.filterset()));
     }
-    nextest::run(command.args(&filter.text).args(&filter.options), results)
+    filter.run(&mut command, results)
 }
 
 /// Runs a tier, and prints a summary.
@@ -220,7 +226,7 @@ fn rust_tests(
     if part.only.is_some() || !part.except.is_empty() || !unavailable.is_empty() {
         command.arg(format!("--filterset={} - {}", part.filterset(), unavailable.filterset()));
     }
-    nextest::run(command.args(&filter.text).args(&filter.options), results)
+    filter.run(&mut command, results)
 }
 
 /// Runs the phases before the tests, the quickest first, and stops at a failure. Returns the test

@@ -18,12 +18,17 @@ use std::time::{Duration, Instant};
 /// Ends a test that hangs. The slowest one takes a quarter of it on a busy machine.
 const TIME_MAX: Duration = Duration::from_secs(300);
 
+/// Returns the number of tests that keep all cores busy. Those that drive servers spend about a
+/// third of their time waiting.
+pub fn tests_at_once() -> Result<usize> {
+    Ok((thread::available_parallelism()?.get() * 3).div_ceil(2))
+}
+
 /// Runs the tests in this order, prints the output of those that fail, and records them.
 pub fn run(tests: &[&Test<'_>], results: &mut Results) -> Result<()> {
     let queue = Mutex::new(tests.iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-    // Tests that drive servers spend about a third of their time waiting.
-    let workers = (thread::available_parallelism()?.get() * 3).div_ceil(2);
+    let workers = tests_at_once()?;
     let (sender, ended) = mpsc::channel();
     thread::scope(|scope| {
         for sender in vec![sender; workers] {
