@@ -9,7 +9,7 @@ use kanjo_types::block::vote_digest;
 use kanjo_types::membership::MembershipChange;
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Block, Entry, Location, Row};
-use kanjo_types::transaction::{BODY_VERSION, RefusalError};
+use kanjo_types::transaction::RefusalError;
 use kanjo_types::{
     Certificate, ChainId, Genesis, Hash, Header, KeySignature, Membership, Operation, Record,
     ResultCode, SignedTransaction, Table, TransactionBody, UserId, Vote, WalletId,
@@ -109,6 +109,15 @@ impl Chain {
     pub fn sign(
         &mut self,
         signers: &[Signer<'_>],
+        operations: Vec<Operation>,
+    ) -> SignedTransaction {
+        self.sign_version(TransactionBody::version_for(&operations), signers, operations)
+    }
+
+    pub(crate) fn sign_version(
+        &mut self,
+        version: u8,
+        signers: &[Signer<'_>],
         mut operations: Vec<Operation>,
     ) -> SignedTransaction {
         let (author, parties) = signers.split_first().expect("an author");
@@ -120,7 +129,7 @@ impl Chain {
         }
         self.salt += 1;
         let body = TransactionBody {
-            version: BODY_VERSION,
+            version,
             chain: self.id(),
             author: author.0,
             valid_until_ms: self.time_ms + self.genesis.rules.replay_window_ms / 2,
@@ -153,6 +162,8 @@ impl Chain {
             entries.extend(outcome.clone());
             outcomes.push(outcome);
         }
+        let position = u32::try_from(entries.len()).expect("a small block");
+        entries.extend(self.ledger.send_packets(context, position));
         let (roots, effects) = (roots(&entries), self.ledger.state_mut().end_block());
         self.trees.update(&effects.leaves);
         let header = Header {

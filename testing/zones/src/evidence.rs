@@ -86,7 +86,11 @@ impl Chain {
     pub fn evidence_for(&self, peer: &Self, tables: &[Table]) -> PacketEvidence {
         let slot = |slot| RowKey::slot(self.client_id(peer), slot);
         let ranges: Vec<_> = tables.iter().map(|it| (*it, slot(0), slot(SLOTS_MAX - 1))).collect();
-        let proof = self.prove(&ranges);
+        self.with_succession(peer, self.prove(&ranges))
+    }
+
+    /// Adds the memberships that lead the client on `peer` to the header of `proof`.
+    pub(crate) fn with_succession(&self, peer: &Self, proof: RangesProof) -> PacketEvidence {
         let last = proof.at.certificate.epoch;
         let succession = self.succession(peer.client(self).trust.epoch.min(last), last);
         PacketEvidence { succession, proof }

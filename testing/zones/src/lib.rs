@@ -6,6 +6,7 @@
 #![allow(clippy::expect_used, clippy::panic, clippy::missing_panics_doc, reason = "test support")]
 
 pub mod chain;
+mod channels;
 mod evidence;
 pub mod fixtures;
 

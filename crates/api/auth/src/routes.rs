@@ -182,6 +182,7 @@ route_table! {
         post "/v1/cluster/submissions" FORWARD => forward::stream,
         post "/v1/cluster/leave" ADMINISTER => cluster::leave,
         get "/v1/relay/{client}/backlog" READ_OWN => relay::backlog,
+        get "/v1/relay/{client}/channels" READ_OWN => relay::channels,
         get "/v1/relay/{client}/evidence" READ_OWN => relay::evidence,
         get "/v1/relay/{client}/versions" READ_OWN => relay::versions,
         get "/v1/feed/tip" PUBLIC => feed::tip,

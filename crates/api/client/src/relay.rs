@@ -3,9 +3,9 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::Limits;
-use kanjo_api::relay::{Backlog, SlotRuns, SlotVersions};
+use kanjo_api::relay::{Backlog, Channels, SlotRuns, SlotVersions};
 use kanjo_proof::evidence::PacketEvidence;
-use kanjo_types::ClientId;
+use kanjo_types::{ClientId, TokenId};
 use std::sync::Arc;
 
 /// The rows that evidence shows.
@@ -17,6 +17,13 @@ pub enum EvidenceOf<'a> {
     Packets(&'a SlotRuns),
     /// The receipts in these slots, or their absence.
     Receipts(&'a SlotRuns),
+    /// A token's channel, and its next packets.
+    Channel {
+        /// The token.
+        token: TokenId,
+        /// The number of messages that the other ledger has applied.
+        applied: u64,
+    },
 }
 
 impl Client {
@@ -51,6 +58,22 @@ impl Client {
         Ok(backlog)
     }
 
+    /// Fetches the channels to the ledger of `client`. It waits like [`Client::backlog`].
+    ///
+    /// # Errors
+    /// Any [`ClientError`]; `unknown_zone` if there is no such client.
+    pub fn channels_to(
+        &self,
+        client: ClientId,
+        after: Option<u64>,
+    ) -> Result<Channels, ClientError> {
+        let query = after.map_or_else(String::new, |after| format!("?after={after}"));
+        let channels: Channels =
+            self.transport.get_borsh(&format!("/v1/relay/{client}/channels{query}"))?;
+        self.transport.note_height(channels.height);
+        Ok(channels)
+    }
+
     /// Fetches evidence about the slots of `client` at the newest header, for a peer whose own
     /// client has reached `epoch`. It is not verified.
     ///
@@ -66,6 +89,7 @@ impl Client {
             EvidenceOf::Header => String::new(),
             EvidenceOf::Packets(slots) => format!("&packets={slots}"),
             EvidenceOf::Receipts(slots) => format!("&receipts={slots}"),
+            EvidenceOf::Channel { token, applied } => format!("&channel={token}&applied={applied}"),
         };
         self.transport.get_borsh(&format!("/v1/relay/{client}/evidence?epoch={epoch}{rows}"))
     }

@@ -216,7 +216,7 @@ pub fn closing_balances(lines: &[TrialBalanceLine]) -> Option<ClosingBalances> {
 /// Returns the trial balance that a close has recorded.
 #[must_use]
 pub fn closed_lines(lines: &[ClosingLine]) -> Vec<TrialBalanceLine> {
-    use AccountKind::{Balance, Issuance, Netting, Reserved};
+    use AccountKind::{Balance, Issuance, Netting, Remote, Reserved};
     let of_kind = |account: AccountKind| {
         lines.iter().filter(move |it| it.account == account.name()).map(move |it| {
             TrialBalanceLine {
@@ -229,7 +229,7 @@ pub fn closed_lines(lines: &[ClosingLine]) -> Vec<TrialBalanceLine> {
             }
         })
     };
-    [Balance, Reserved, Issuance, Netting].into_iter().flat_map(of_kind).collect()
+    [Balance, Reserved, Issuance, Netting, Remote].into_iter().flat_map(of_kind).collect()
 }
 
 /// What interest is to be computed for.

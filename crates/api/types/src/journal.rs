@@ -13,7 +13,8 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use kanjo_types::journal::{Account, Balances, JournalLine, Posting, PostingKind, Side};
 use kanjo_types::{
-    Amount, Date, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId, WalletId,
+    Amount, ClientId, Date, PaymentId, ResultCode, SignedAmount, TokenId, TransactionId, UserId,
+    WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -77,6 +78,8 @@ pub enum AccountKind {
     Clearing,
     /// The part of the issuance account through which money goes to another bank or comes from it.
     Interbank,
+    /// What has gone to another ledger that has the token, less what has come from it.
+    Remote,
 }
 
 impl From<Account> for AccountKind {
@@ -88,6 +91,7 @@ impl From<Account> for AccountKind {
             Account::Netting(_) => Self::Netting,
             Account::Clearing => Self::Clearing,
             Account::Interbank { .. } => Self::Interbank,
+            Account::Remote { .. } => Self::Remote,
         }
     }
 }
@@ -103,6 +107,7 @@ impl AccountKind {
             Self::Netting => "netting",
             Self::Clearing => "clearing",
             Self::Interbank => "interbank",
+            Self::Remote => "remote",
         }
     }
 }
@@ -303,7 +308,7 @@ pub struct PaymentView {
     /// Payment id.
     #[schema(value_type = schema::PaymentId)]
     pub id: PaymentId,
-    /// Between banks, its id in the other bank's token.
+    /// Between banks, its id in the other bank's token. From another ledger, its id there.
     #[schema(value_type = Option<schema::PaymentId>)]
     #[serde(default)]
     pub other_id: Option<PaymentId>,
@@ -312,6 +317,10 @@ pub struct PaymentView {
     /// The reason if the status is `failed`.
     #[schema(value_type = Option<schema::ResultCode>)]
     pub failure: Option<ResultCode>,
+    /// The reason if the status is `returned`.
+    #[schema(value_type = Option<schema::ResultCode>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_reason: Option<ResultCode>,
     /// Id of the transaction.
     #[schema(value_type = schema::TransactionId)]
     pub transaction_id: TransactionId,
@@ -348,6 +357,14 @@ pub struct PaymentView {
     #[schema(value_type = Option<schema::TokenId>)]
     #[serde(default)]
     pub payee_token: Option<TokenId>,
+    /// This ledger's client of the payer's ledger, if that is another one.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer_ledger: Option<ClientId>,
+    /// The same for the payee's ledger.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payee_ledger: Option<ClientId>,
     /// The value date, if the payment names one.
     #[schema(value_type = Option<schema::Date>)]
     #[serde(default)]

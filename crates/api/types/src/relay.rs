@@ -5,6 +5,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::Record;
+use kanjo_types::crossing::ChannelRecord;
 use kanjo_types::zone::client::ClientRecord;
 use kanjo_types::zone::order::BindingId;
 use std::fmt;
@@ -15,6 +16,9 @@ use std::str::FromStr;
 pub const EVIDENCE_SLOTS_MAX: usize = 1_024;
 /// Maximum number of runs that they form.
 pub const EVIDENCE_RUNS_MAX: usize = 128;
+/// Maximum number of a channel's messages in one piece of evidence. Applying them takes a few
+/// milliseconds, in which the ledger does nothing else.
+pub const EVIDENCE_MESSAGES_MAX: u64 = 2_048;
 
 /// The work that waits for a relayer on one ledger.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -31,6 +35,15 @@ pub struct Backlog {
     pub packets: Vec<OpenPacket>,
     /// The bindings whose sync is due, as many as one operation takes.
     pub syncs: Vec<BindingId>,
+}
+
+/// One ledger's sides of its channels to another.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Channels {
+    /// A final height. Pass it as `after` to wait for a change.
+    pub height: u64,
+    /// The channels, in order of token.
+    pub channels: Vec<ChannelRecord>,
 }
 
 /// A packet in flight.

@@ -483,6 +483,24 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             labels.money(*token, *amount),
             labels.symbol(*other)
         ),
+        Operation::Locate { wallet, ledger } => {
+            format!("find {} on {}", labels.wallet(*wallet), labels.zone(*ledger))
+        }
+        Operation::OpenChannel { token, ledger, daily_limit } => format!(
+            "let {} cross to and from {}, which may bring in up to {} a day",
+            labels.symbol(*token),
+            labels.zone(*ledger),
+            labels.money(*token, *daily_limit)
+        ),
+        Operation::JoinToken { ledger, token, symbol, decimals, daily_limit, .. } => format!(
+            "add token {token} of {} as {symbol}, under the rules and the officers that it has \
+             there; it may bring in up to {} {symbol} a day",
+            labels.zone(*ledger),
+            daily_limit.to_decimal(*decimals)
+        ),
+        Operation::SendPackets { height } => {
+            format!("send the messages of block {height} to other ledgers")
+        }
         Operation::Carry { step, .. } => match &**step {
             CarryStep::Begin(origin) => format!("begin to carry the ledger {}", origin.chain),
             CarryStep::Transaction(it) => carried_text(it, labels),

@@ -8,8 +8,8 @@
 //!
 //! # Data flow
 //! `admission` (decoding, stateless validation) → `admission::verify` (batch signature
-//! verification) → [`Ledger::execute`] in block order → [`State::end_block`] (changed leaves for
-//! the state trees, supply checks).
+//! verification) → [`Ledger::execute`] in block order → [`Ledger::send_packets`] →
+//! [`State::end_block`] (changed leaves for the state trees, supply checks).
 //!
 //! # Modules
 //! Each module imports only those above it. `cargo xtask lint` checks that against this table.
@@ -30,7 +30,7 @@
 //!   author's log budget; a failed contract call also leaves its EVM receipt and, if it is an
 //!   Ethereum transaction, uses its nonce.
 //! - After every block, for each token: balances + reservations − overdrafts = issued − redeemed.
-//!   This is asserted in release builds too.
+//!   Money on other ledgers counts as a balance. This is asserted in release builds too.
 //! - Each record version contains the hashes of the previous version and of the transaction that
 //!   produced it.
 //! - Every membership epoch has at least one voter that is an executor. A block starts at most one

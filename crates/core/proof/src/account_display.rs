@@ -47,6 +47,12 @@ pub(crate) fn write_refund(
         unrecovered,
         ..
     } = refund;
+    if paid.0 == 0 {
+        return write!(
+            f,
+            "payment {payment} from {payer} to {payee}: returned by the other ledger"
+        );
+    }
     let [paid, refunded] = [paid, refunded].map(|it| money(*token, *it));
     write!(f, "payment {payment} of {paid} from {payer} to {payee}: {refunded} refunded")?;
     let others = [(reversed, "reversed"), (seized, "seized"), (unrecovered, "not recovered")];

@@ -3,6 +3,7 @@
 use crate::account_display::{
     write_closure, write_external_id, write_label, write_refund, write_wallet_bank,
 };
+use crate::crossing_display as crossing;
 use crate::evm_display as evm;
 use crate::utc::{Span, Utc};
 use crate::zone_display as zone;
@@ -102,12 +103,8 @@ impl Display for RecordLine<'_> {
             Record::Refund(refund) => write_refund(f, refund, money)?,
             Record::Closure(closure) => write_closure(f, closure)?,
             Record::Revocation(it) => {
-                write!(
-                    f,
-                    "user {} revoked its standing authority at {}",
-                    it.user,
-                    Utc(it.revoked_ms)
-                )?;
+                let at = Utc(it.revoked_ms);
+                write!(f, "user {} revoked its standing authority at {at}", it.user)?;
             }
             Record::ZoneClient(client) => zone::write_client(f, client)?,
             Record::ZonePacket(packet) => zone::write_packet(f, packet)?,
@@ -116,6 +113,9 @@ impl Display for RecordLine<'_> {
             Record::Binding(binding) => zone::write_binding(f, binding, money)?,
             Record::MirrorToken(token) => zone::write_mirror_token(f, token)?,
             Record::Mirror(mirror) => zone::write_mirror(f, mirror, money)?,
+            Record::Channel(it) => crossing::write_channel(f, it, money)?,
+            Record::ChannelPacket(it) => crossing::write_packet(f, it)?,
+            Record::Route(it) => crossing::write_route(f, it)?,
             Record::EvmAccount(it) => evm::write_account(f, it)?,
             Record::EvmCode(it) => evm::write_code(f, it)?,
             Record::EvmStorage(it) => evm::write_storage(f, it)?,

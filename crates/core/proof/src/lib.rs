@@ -37,6 +37,7 @@
 mod account_display;
 pub mod account_statement;
 mod check;
+mod crossing_display;
 mod display;
 pub mod error;
 pub mod evidence;

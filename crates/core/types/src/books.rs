@@ -293,7 +293,7 @@ pub struct CloseRecord {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClosingLine {
-    /// The kind of the accounts: `balance`, `reserved`, `issuance` or `netting`.
+    /// The kind of the accounts: `balance`, `reserved`, `issuance`, `netting` or `remote`.
     pub account: String,
     /// The wallets' category; empty for accounts that belong to no wallet.
     pub category: String,
@@ -389,7 +389,7 @@ pub(crate) fn check_closing(
     for ClosingLine { account, category, debit, credit } in lines {
         match account.as_str() {
             "balance" | "reserved" => check_category(category, "lines")?,
-            "issuance" | "netting" if category.is_empty() => {}
+            "issuance" | "netting" | "remote" if category.is_empty() => {}
             _ => return Err(invalid),
         }
         balances.add((account, category), (*debit, *credit)).ok_or(invalid)?;

@@ -273,6 +273,7 @@ fn check_bounded(number: u64, field: &'static str) -> FieldResult {
 fn check_posting(posting: &Posting) -> FieldResult {
     check_positive(&posting.amount)?;
     check_reference(&posting.reference)?;
+    ensure(posting.other_ledger().is_none(), "to")?;
     ensure(!(posting.from.changes_supply() && posting.to.changes_supply()), "to")
 }
 

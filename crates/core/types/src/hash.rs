@@ -151,6 +151,10 @@ pub const TAG_REPLACED: Tag = Tag(b"kanjo/replaced/1");
 pub const TAG_BATCH_LEAF: Tag = Tag(b"kanjo/sig-leaf/1");
 /// Two nodes of that tree, the lesser first.
 pub const TAG_BATCH_NODE: Tag = Tag(b"kanjo/sig-node/1");
+/// A packet of a channel between two ledgers.
+pub const TAG_PACKET: Tag = Tag(b"kanjo/packet/1\0\0");
+/// The key of a route.
+pub const TAG_ROUTE: Tag = Tag(b"kanjo/route/1\0\0\0");
 
 /// RFC 6962 root of the empty tree: SHA-256 of the empty string.
 pub const EMPTY_ROOT: Hash = Hash([

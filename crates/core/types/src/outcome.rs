@@ -381,6 +381,17 @@ codes! {
             another. Create one with `kanjo init --empty`.";
         CarryMismatch = 242, "carry_mismatch", "A balance differs from that on the other ledger, a token or table does not \
             have the next number, or a time is before the last one or in the future.";
+        NoChannel = 243, "no_channel", "The token has no channel to that ledger, or its rules have not arrived from its home \
+            ledger; add the ledger, and run its relayer.";
+        ChannelHalted = 244, "channel_halted", "The channel to the payee's ledger has halted; `kanjo ledgers status` says why.";
+        ChannelLimit = 245, "channel_limit", "The amount exceeds the daily limit of the channel between the two ledgers, or ten \
+            million of its messages are in transit.";
+        OtherLedger = 246, "other_ledger", "The payee is on another ledger, and two ledgers do nothing atomically. That rules out \
+            bundles, linked or agentless holds, queued payments, value dates, and a second payer in the transaction.";
+        NotHomeLedger = 247, "not_home_ledger", "Only the token's home ledger issues it, changes its policy and roles, lifts its \
+            own freezes, changes its officers' keys and, under a supply cap, grants credit.";
+        NotShareable = 248, "not_shareable", "A token with channels cannot be a bank's deposit token, a mirror or a bridge's \
+            guest. A ledger has at most 256 channels, and joins a token once.";
     }
 }
 
@@ -490,6 +501,8 @@ codes! {
             until `kanjo import` has finished. If that has stopped, repeat it.";
         CarryOutOfOrder = 66, "carry_out_of_order", "The step does not have the next number, or the ledger is not loading. Only \
             one `kanjo import` can run at a time.";
+        InvalidChannel = 67, "invalid_channel", "A channel's daily limit is at most 2^90, and its transaction can otherwise only \
+            register zones and open channels.";
     }
 }
 

@@ -5,8 +5,8 @@ use crate::amount::Amount;
 use crate::contract::Address;
 use crate::date::Date;
 use crate::id::{
-    ActionId, BridgeId, BundleId, ClaimId, NettingId, OrderId, PaymentId, PaymentRequestId,
-    PendingId, ScheduleId, TokenId, WalletId,
+    ActionId, BridgeId, BundleId, ClaimId, ClientId, NettingId, OrderId, PaymentId,
+    PaymentRequestId, PendingId, ScheduleId, TokenId, WalletId,
 };
 use crate::interest::InterestPeriod;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -78,6 +78,14 @@ pub enum Account {
         /// The wallet that pays or is paid in that token.
         wallet: WalletId,
     },
+    /// A wallet on another ledger that has the same token. Its balance is the ledger's position
+    /// towards that one.
+    Remote {
+        /// This ledger's client of the other one.
+        ledger: ClientId,
+        /// The wallet. It is absent if the money is issued or redeemed there.
+        wallet: Option<WalletId>,
+    },
 }
 
 impl Account {
@@ -86,14 +94,36 @@ impl Account {
     pub fn wallet(self) -> Option<WalletId> {
         match self {
             Self::Balance(wallet) | Self::Reserved(wallet) => Some(wallet),
-            Self::Issuance | Self::Netting(_) | Self::Clearing | Self::Interbank { .. } => None,
+            Self::Issuance
+            | Self::Netting(_)
+            | Self::Clearing
+            | Self::Interbank { .. }
+            | Self::Remote { .. } => None,
         }
     }
 
-    /// Returns the wallet that pays or is paid through the account, at this bank or another.
+    /// Returns the wallet that pays or is paid through the account, at any bank and on any ledger.
     #[must_use]
     pub fn party(self) -> Option<WalletId> {
-        if let Self::Interbank { wallet, .. } = self { Some(wallet) } else { self.wallet() }
+        match self {
+            Self::Interbank { wallet, .. } => Some(wallet),
+            Self::Remote { wallet, .. } => wallet,
+            _ => self.wallet(),
+        }
+    }
+
+    /// Returns the balance of a wallet, which is on this ledger unless `ledger` names another.
+    #[inline]
+    #[must_use]
+    pub fn on(ledger: Option<ClientId>, wallet: WalletId) -> Self {
+        ledger.map_or(Self::Balance(wallet), |ledger| Self::Remote { ledger, wallet: Some(wallet) })
+    }
+
+    /// Returns the client of the other ledger, if the account is there.
+    #[inline]
+    #[must_use]
+    pub fn ledger(self) -> Option<ClientId> {
+        if let Self::Remote { ledger, .. } = self { Some(ledger) } else { None }
     }
 
     /// Returns the token of the other bank, if this is a wallet there.
@@ -108,7 +138,7 @@ impl Account {
         matches!(self, Self::Issuance | Self::Interbank { .. })
     }
 
-    /// Returns `balance`, `reserved`, `issuance`, `netting`, `clearing` or `interbank`.
+    /// Returns `balance`, `reserved`, `issuance`, `netting`, `clearing`, `interbank` or `remote`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -118,17 +148,20 @@ impl Account {
             Self::Netting(_) => "netting",
             Self::Clearing => "clearing",
             Self::Interbank { .. } => "interbank",
+            Self::Remote { .. } => "remote",
         }
     }
 }
 
-/// Displays the id of the wallet or netting, or else the name.
+/// Displays the id of the wallet, netting or other ledger, or else the name.
 impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Balance(wallet) | Self::Reserved(wallet) | Self::Interbank { wallet, .. } => {
-                wallet.fmt(f)
-            }
+            Self::Balance(wallet)
+            | Self::Reserved(wallet)
+            | Self::Interbank { wallet, .. }
+            | Self::Remote { wallet: Some(wallet), .. } => wallet.fmt(f),
+            Self::Remote { ledger, wallet: None } => ledger.fmt(f),
             Self::Issuance | Self::Clearing => f.pad(self.name()),
             Self::Netting(netting) => netting.fmt(f),
         }
@@ -195,6 +228,8 @@ pub enum PostingKind {
     Settlement,
     /// An entry of the bank's own, such as a loan, a write-off or a correction.
     Booking,
+    /// A payment that the payee's ledger has sent back, or its fee. Its reference is the reason.
+    Return,
 }
 
 impl PostingKind {
@@ -245,6 +280,7 @@ impl PostingKind {
             Self::Import => "import",
             Self::Settlement => "settlement",
             Self::Booking => "booking",
+            Self::Return => "return",
         }
     }
 }
@@ -260,6 +296,17 @@ pub struct AccruedPeriod {
     pub side: Side,
     /// The last day for which interest had accrued on that side before.
     pub previous: Option<Date>,
+}
+
+/// Where money from another ledger was debited.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize,
+)]
+pub struct Arrival {
+    /// The posting on that ledger.
+    pub origin: PaymentId,
+    /// For a refund, the payment on this ledger that it refunds.
+    pub refund_of: Option<PaymentId>,
 }
 
 /// The object that caused a posting.
@@ -278,7 +325,7 @@ pub enum Item {
     Action(ActionId),
     /// A claim.
     Claim(ClaimId),
-    /// The payment that is refunded, or that a seizure makes good.
+    /// The payment that is refunded or returned, or that a seizure makes good.
     Payment(PaymentId),
     /// An order.
     Order(OrderId),
@@ -290,6 +337,8 @@ pub enum Item {
     Request(PaymentRequestId),
     /// The period whose interest is paid or reversed.
     Period(AccruedPeriod),
+    /// A debit on another ledger.
+    Arrival(Arrival),
 }
 
 /// Displays the item's id.
@@ -307,6 +356,7 @@ impl fmt::Display for Item {
             Self::Bridge(id) => id.fmt(f),
             Self::Request(id) => id.fmt(f),
             Self::Period(it) => it.period.fmt(f),
+            Self::Arrival(it) => it.refund_of.unwrap_or(it.origin).fmt(f),
         }
     }
 }
@@ -396,7 +446,44 @@ impl Posting {
     pub fn is_implied(&self) -> bool {
         matches!(self.kind, PostingKind::Issue | PostingKind::Redeem | PostingKind::Payment)
             && self.item.is_none()
-            && !self.is_interbank()
+            && !self.has_two_legs()
+    }
+
+    /// Returns whether the payer and the payee are at two banks or on two ledgers. An operation
+    /// that has such a posting implies none.
+    #[must_use]
+    pub fn has_two_legs(&self) -> bool {
+        self.is_interbank() || self.other_ledger().is_some()
+    }
+
+    /// Returns whether it has a part that protocol version 1 lacks.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.other_ledger().is_some()
+            || self.kind == PostingKind::Return
+            || self.arrival().is_some()
+    }
+
+    /// Returns the client of the ledger that the money comes from or goes to, if it crosses.
+    #[must_use]
+    pub fn other_ledger(&self) -> Option<ClientId> {
+        self.from.ledger().or(self.to.ledger())
+    }
+
+    /// Returns where the money was debited, if it has come from another ledger.
+    #[must_use]
+    pub fn arrival(&self) -> Option<Arrival> {
+        if let Some(Item::Arrival(arrival)) = self.item { Some(arrival) } else { None }
+    }
+
+    /// Returns the payment of this ledger that it refunds, returns or makes good.
+    #[must_use]
+    pub fn counts_against(&self) -> Option<PaymentId> {
+        match self.item? {
+            Item::Payment(payment) => Some(payment),
+            Item::Arrival(arrival) => arrival.refund_of,
+            _ => None,
+        }
     }
 
     /// Returns whether this is a leg of a payment between two banks. The leg that credits the payee
@@ -406,15 +493,18 @@ impl Posting {
         self.from.other_token().or(self.to.other_token()).is_some()
     }
 
-    /// Returns whether a reversal can return the posting: it paid a wallet from another one, at
-    /// this bank or another. What completes a reversal or crosses a bridge is final.
+    /// Returns whether a reversal can return the posting: it paid a wallet from another one, at any
+    /// bank and on any ledger. What completes a reversal or a return, or crosses a bridge, is final.
     #[must_use]
     pub fn is_reversible(&self) -> bool {
         self.from.party().is_some()
             && self.to.wallet().is_some_and(|payee| Some(payee) != self.from.wallet())
             && !matches!(
                 self.kind,
-                PostingKind::Reversal | PostingKind::Claim | PostingKind::Bridge
+                PostingKind::Reversal
+                    | PostingKind::Claim
+                    | PostingKind::Bridge
+                    | PostingKind::Return
             )
     }
 

@@ -17,7 +17,8 @@
 /// The version of release 0.1.0.
 pub const FIRST: u8 = 1;
 /// The version from which a wallet's bank needs that bank's consent, a change of guardians waits,
-/// spent states and banks' supplies are hidden, and one signature can stand for a batch.
+/// spent states and banks' supplies are hidden, one signature can stand for a batch, and a token
+/// can be on several ledgers.
 pub const SECOND: u8 = 2;
 /// The newest version that a release has. The formats and rules of later ones may change in place.
 pub const RELEASED: u8 = 1;

@@ -173,6 +173,9 @@ fn has_secret_keys(table: Table) -> bool {
         | Table::Closures
         | Table::WalletBanks
         | Table::Origins
+        | Table::Channels
+        | Table::ChannelPackets
+        | Table::Routes
         | Table::ZoneClients
         | Table::ZonePackets
         | Table::ZoneReceipts

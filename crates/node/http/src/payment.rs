@@ -63,7 +63,8 @@ fn evidence(
     let may_read = |payee: &WalletId| {
         history.viewer.may_read_state(&LedgerRows(&reader.ledger.read()), *payee, view.token)
     };
-    let is_refundable = view.failure.is_none() && view.payee_token.is_none();
+    let is_refundable =
+        view.failure.is_none() && view.payee_token.is_none() && view.payee_ledger.is_none();
     let Some(payee) = view.to.filter(|it| is_refundable && may_read(it)) else { return Ok(None) };
     let block = reader.store.log.read(view.height)?;
     let proof = state_version_proof(&block, payee, view.token, transaction.at())?;

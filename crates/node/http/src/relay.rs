@@ -12,16 +12,19 @@ use super::proof::query_state;
 use super::ranges::ranges_proof;
 use axum::extract::State;
 use axum::response::Response;
-use kanjo_api::relay::{Backlog, OpenPacket, SlotRuns, SlotVersions};
+use kanjo_api::relay::{
+    Backlog, Channels, EVIDENCE_MESSAGES_MAX, OpenPacket, SlotRuns, SlotVersions,
+};
 use kanjo_api::schema;
 use kanjo_http::ApiError;
 use kanjo_ledger::state::table::Row as _;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::query::proofs::{KeyRange, ProofTarget};
 use kanjo_proof::evidence::{PacketEvidence, Succession};
-use kanjo_types::record::RowKey;
+use kanjo_types::crossing::ChannelRecord;
+use kanjo_types::record::{AuxiliaryRecord as _, RowKey};
 use kanjo_types::zone::order::{BindingId, SYNCS_MAX};
-use kanjo_types::{ClientId, Membership, Record, Table, codec};
+use kanjo_types::{ClientId, Membership, Record, Table, TokenId, codec};
 use serde::Deserialize;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -30,6 +33,10 @@ use tokio::time::{Instant, timeout_at};
 const VERSIONS_TARGET: usize = 8_192;
 /// The same for the transactions in the blocks that are read.
 const TRANSACTIONS_TARGET: usize = 65_536;
+/// The size at which the packets of a channel end a piece of evidence, in bytes, and the most that
+/// the proof of each adds. One transaction takes four times as much.
+const PACKETS_BYTES_TARGET: usize = 512 << 10;
+const PATH_BYTES: usize = 1 << 10;
 
 fn unknown_zone() -> ApiError {
     ApiError::not_found("unknown_zone", "This ledger has no client with this id.", "client")
@@ -92,16 +99,77 @@ pub(super) async fn backlog(
     Path(client): Path<String>,
     Query(query): Query<BacklogQuery>,
 ) -> Result<Response, ApiError> {
-    let (id, deadline) = (client_of(&api, &caller, &client)?, Instant::now() + POLL_WAIT);
+    let id = client_of(&api, &caller, &client)?;
+    let read = |tip| read_backlog(&api, id, tip).map(|it| (it.height, it));
+    let (height, backlog) = poll(&api, query.after, read).await?;
+    Ok(binary(codec::to_bytes(&Backlog { height, ..backlog })))
+}
+
+/// Waits up to a second until something has changed above the height `after`, and then until that
+/// is final. `read` returns it with the height of its latest change, given the height of the tip.
+/// The result has that tip.
+async fn poll<T>(
+    api: &Arc<Api>,
+    after: Option<u64>,
+    read: impl Fn(u64) -> Option<(u64, T)>,
+) -> Result<(u64, T), ApiError> {
+    let deadline = Instant::now() + POLL_WAIT;
     loop {
         let tip = api.reader.tip().height;
-        let backlog = read_backlog(&api, id, tip).ok_or_else(unknown_zone)?;
-        if Some(backlog.height.min(tip)) > query.after || Instant::now() >= deadline {
-            wait_final(&api, backlog.height).await?;
-            return Ok(binary(codec::to_bytes(&Backlog { height: tip, ..backlog })));
+        let (height, found) = read(tip).ok_or_else(unknown_zone)?;
+        if Some(height.min(tip)) > after || Instant::now() >= deadline {
+            wait_final(api, height).await?;
+            return Ok((tip, found));
         }
-        timeout_at(deadline, wait_final(&api, tip + 1)).await.unwrap_or(Ok(()))?;
+        timeout_at(deadline, wait_final(api, tip + 1)).await.unwrap_or(Ok(()))?;
     }
+}
+
+/// Returns this ledger's sides of its channels to another, as Borsh `Channels`.
+#[utoipa::path(get, path = "/v1/relay/{client}/channels", tag = "relay", operation_id = "get_relay_channels",
+    params(
+        ("client" = schema::ClientId, Path, description = "This ledger's client of the other one."),
+        ("after" = Option<u64>, Query, description = "Waits up to a second for a change above this height.")),
+    responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The channels."),
+        (status = 404)))]
+pub(super) async fn channels(
+    State(api): State<Arc<Api>>,
+    caller: Caller,
+    Path(client): Path<String>,
+    Query(query): Query<BacklogQuery>,
+) -> Result<Response, ApiError> {
+    let id = client_of(&api, &caller, &client)?;
+    let read = |_| {
+        let (ledger, mut height) = (api.reader.ledger.read(), 0);
+        let (first, last) = RowKey::all_channels();
+        let own = ledger.auxiliary(Table::Channels).range(&first, &last).filter_map(|row| {
+            let channel = ChannelRecord::from_record(&row.record).filter(|it| it.client == id)?;
+            height = height.max(row.location().height);
+            Some(channel.clone())
+        });
+        let channels = own.collect();
+        Some((height, channels))
+    };
+    let (height, channels) = poll(&api, query.after, read).await?;
+    Ok(binary(codec::to_bytes(&Channels { height, channels })))
+}
+
+/// Returns the ranges of a channel and of its packets after the message `applied`. If few are
+/// waiting, the range also takes those that are sent before it is proven.
+fn channel_ranges(api: &Api, id: ClientId, token: TokenId, applied: u64) -> [KeyRange; 2] {
+    let key = |last| RowKey::channel_packet(id, token, last);
+    let from = key(applied.saturating_add(1));
+    let end = key(applied.saturating_add(EVIDENCE_MESSAGES_MAX));
+    let (ledger, mut bytes) = (api.reader.ledger.read(), 0);
+    let last = ledger.auxiliary(Table::ChannelPackets).range(&from, &end).find(|row| {
+        bytes += codec::length(&row.record) + PATH_BYTES;
+        bytes >= PACKETS_BYTES_TARGET
+    });
+    let channel = RowKey::channel(token, id);
+    [
+        KeyRange { table: Table::Channels, from: channel, to: channel },
+        KeyRange { table: Table::ChannelPackets, from, to: last.map_or(end, |row| row.key) },
+    ]
 }
 
 #[derive(Debug, Deserialize)]
@@ -110,10 +178,13 @@ pub(super) struct EvidenceQuery {
     epoch: u64,
     packets: Option<String>,
     receipts: Option<String>,
+    channel: Option<TokenId>,
+    #[serde(default)]
+    applied: u64,
 }
 
 /// Returns the Borsh `PacketEvidence` that a `relay_packets` operation on the other zone takes:
-/// slots at the newest header, and the memberships that lead to it.
+/// slots or a channel at the newest header, and the memberships that lead to it.
 #[utoipa::path(get, path = "/v1/relay/{client}/evidence", tag = "relay", operation_id = "get_relay_evidence",
     params(
         ("client" = schema::ClientId, Path, description = "This ledger's client of the zone."),
@@ -121,7 +192,9 @@ pub(super) struct EvidenceQuery {
         ("packets" = Option<String>, Query, pattern = "^[0-9]+-[0-9]+(,[0-9]+-[0-9]+)*$", example = "0-40,44-44",
             description = "The slots whose packets are proven: at most 128 ascending runs and 1,024 slots."),
         ("receipts" = Option<String>, Query, pattern = "^[0-9]+-[0-9]+(,[0-9]+-[0-9]+)*$", example = "0-40",
-            description = "The same for receipts.")),
+            description = "The same for receipts."),
+        ("channel" = Option<schema::TokenId>, Query, description = "The token whose channel is proven, with its packets of up to 2,048 messages."),
+        ("applied" = Option<u64>, Query, description = "The number of the message after which those begin; by default 0.")),
     responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The evidence."),
         (status = 404)))]
 pub(super) async fn evidence(
@@ -130,7 +203,7 @@ pub(super) async fn evidence(
     Path(client): Path<String>,
     Query(query): Query<EvidenceQuery>,
 ) -> Result<Response, ApiError> {
-    let EvidenceQuery { epoch, packets, receipts } = query;
+    let EvidenceQuery { epoch, packets, receipts, channel, applied } = query;
     let (id, mut ranges) = (client_of(&api, &caller, &client)?, Vec::new());
     for (table, text, field) in
         [(Table::ZonePackets, packets, "packets"), (Table::ZoneReceipts, receipts, "receipts")]
@@ -141,6 +214,7 @@ pub(super) async fn evidence(
             KeyRange { table, from, to }
         }));
     }
+    ranges.extend(channel.into_iter().flat_map(|token| channel_ranges(&api, id, token, applied)));
     let answer = query_state(&api, ProofTarget::Slots(ranges)).await?;
     let bytes = blocking(move || {
         let (reader, last) = (&api.reader, answer.at.certificate.epoch);

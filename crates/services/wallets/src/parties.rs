@@ -112,10 +112,11 @@ impl Manager {
         party.ok_or_else(|| problem::unknown_value("customer", field, text))
     }
 
-    /// Returns the party of a wallet that the ledger has named.
+    /// Returns the party of a wallet that the ledger has named. No node answers from an earlier
+    /// block than that, so one that it lacks is on another ledger.
     pub(crate) fn party_of(&self, wallet: WalletId) -> Result<Party> {
-        let missing = || problem::ledger_unavailable(format!("the node lacks wallet {wallet}"));
-        self.find(Address::Wallet(wallet))?.ok_or_else(missing)
+        let found = self.find(Address::Wallet(wallet))?;
+        Ok(found.unwrap_or_else(|| Party::other(PartyKind::External, wallet)))
     }
 
     /// Returns the party at an address, or `None` if there is none.

@@ -99,6 +99,7 @@ fn revise_statuses(database: &Database, changes: &Changes<'_>) -> Result<()> {
         FROM unnest($2::text[], $3::text[], $4::text[]::numeric[], $5::text[]::numeric[])
             AS n (id, status, refunded, reversed)
         WHERE p.transaction_id = ANY($1) AND p.id = n.id
-            AND (p.refunded_minor, p.reversed_minor) <> (n.refunded, n.reversed)";
+            AND ((p.refunded_minor, p.reversed_minor) <> (n.refunded, n.reversed)
+                OR n.status = 'returned')";
     database.execute(update, &[&ids, &payments, &statuses, &refunded, &reversed]).map(drop)
 }

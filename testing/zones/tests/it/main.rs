@@ -6,6 +6,7 @@ mod clients;
 mod contracts;
 mod custody;
 mod economy;
+mod ledgers;
 mod matrix;
 mod money;
 mod orders;

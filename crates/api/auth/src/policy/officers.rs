@@ -21,7 +21,7 @@ pub(super) const OFFICER_ROLES: [Role; 6] =
     [Role::Issuer, Role::Freezer, Role::Reverser, Role::Approver, Role::Auditor, Role::Accountant];
 
 /// The tables whose rows are listed by token, and all belong to that token.
-const TOKEN_LISTS: [Table; 13] = [
+const TOKEN_LISTS: [Table; 14] = [
     Table::PendingPayments,
     Table::Schedules,
     Table::Actions,
@@ -35,6 +35,7 @@ const TOKEN_LISTS: [Table; 13] = [
     Table::Categories,
     Table::Closes,
     Table::InterbankAgreements,
+    Table::Channels,
 ];
 
 /// Returns the token whose number starts at byte `offset` of a key.
@@ -76,6 +77,8 @@ pub fn token_of_row(record: &Record) -> Option<TokenId> {
         Record::Accrual(it) => Some(it.token),
         Record::Close(it) => Some(it.token),
         Record::Interbank(it) => Some(it.token),
+        Record::Channel(it) => Some(it.token),
+        Record::ChannelPacket(it) => Some(it.token),
         // These can have a token, but also show other tokens, users or their further wallets.
         Record::Bundle(_)
         | Record::Netting(_)
@@ -84,6 +87,7 @@ pub fn token_of_row(record: &Record) -> Option<TokenId> {
         | Record::BridgeTransfer(_)
         | Record::WalletBank(_)
         | Record::Origin(_)
+        | Record::Route(_)
         | Record::User(_)
         | Record::Wallet(_)
         | Record::Transaction(_)
@@ -134,6 +138,7 @@ pub(super) fn token_of_operation(rows: &dyn Rows, operation: &Operation) -> Opti
         | Operation::Classify { token, .. }
         | Operation::ImportEntries { token, .. }
         | Operation::SetInterbankTerms { token, .. }
+        | Operation::OpenChannel { token, .. }
         | Operation::NetInterbank { token, .. }
         | Operation::ConfirmSettlement { token, .. }
         | Operation::PrefundInterbank { token, .. } => Some(*token),
@@ -145,6 +150,9 @@ pub(super) fn token_of_operation(rows: &dyn Rows, operation: &Operation) -> Opti
         }
         Operation::CreateUser { .. }
         | Operation::Carry { .. }
+        | Operation::Locate { .. }
+        | Operation::JoinToken { .. }
+        | Operation::SendPackets { .. }
         | Operation::CreateWallet { .. }
         | Operation::CreateToken(_)
         | Operation::RotateKeys { .. }

@@ -17,8 +17,10 @@ use kanjo_types::journal::{Account, Balances, JournalLine};
 use kanjo_types::netting::NettingRecord;
 use kanjo_types::record::TokenRecord;
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Date, NettingId, SignedAmount, TokenId, WalletId};
+use kanjo_types::{Amount, ClientId, Date, SignedAmount, TokenId, WalletId};
 use std::collections::BTreeMap;
+
+const ISSUANCE: (AccountKind, [u8; 16]) = (AccountKind::Issuance, [0; 16]);
 
 /// The entries that a trial balance counts.
 #[derive(Debug)]
@@ -97,9 +99,9 @@ pub struct TrialSums {
     sums: BTreeMap<(AccountKind, Category), Sums>,
     is_too_large: bool,
     changed: BTreeMap<WalletId, ChangedWallet>,
-    /// The funds of each netting, and minus the supply (`None`), with the location of the version
-    /// that showed them.
-    pools: BTreeMap<Option<NettingId>, (SignedAmount, Location)>,
+    /// The funds of each netting and channel, and minus the supply, with the location of the
+    /// version that showed them. An account is named by its kind and its id, if it has one.
+    pools: BTreeMap<(AccountKind, [u8; 16]), (SignedAmount, Location)>,
 }
 
 impl TrialSums {
@@ -140,15 +142,21 @@ impl TrialSums {
 
     /// Adds the supply, from the version of the token's row that was written at `at`.
     pub fn add_supply(&mut self, token: &TokenRecord, at: Location) {
-        self.add_pool(None, SignedAmount::between(token.issued.0, token.redeemed.0), at);
+        let funds = SignedAmount::between(token.issued.0, token.redeemed.0);
+        self.add_pool(ISSUANCE, funds, at);
     }
 
     /// Adds the funds of one of the token's nettings.
     pub fn add_netting(&mut self, netting: &NettingRecord, at: Location) {
-        self.add_pool(Some(netting.id), netting.held.into(), at);
+        self.add_pool((AccountKind::Netting, netting.id.0), netting.held.into(), at);
     }
 
-    fn add_pool(&mut self, id: Option<NettingId>, funds: SignedAmount, at: Location) {
+    /// Adds the position of the token's channel to another ledger.
+    pub fn add_channel(&mut self, ledger: ClientId, position: SignedAmount, at: Location) {
+        self.add_pool((AccountKind::Remote, ledger.0), position, at);
+    }
+
+    fn add_pool(&mut self, id: (AccountKind, [u8; 16]), funds: SignedAmount, at: Location) {
         self.newest_height = self.newest_height.max(at.height);
         self.pools.insert(id, (funds, at));
     }
@@ -191,16 +199,18 @@ impl TrialSums {
             return;
         }
         let account = line.account();
-        let seen = match account {
-            Account::Clearing => None,
-            Account::Issuance | Account::Interbank { .. } => {
-                self.pools.get_mut(&None).map(|(funds, at)| (funds, *at))
-            }
-            Account::Netting(id) => self.pools.get_mut(&Some(id)).map(|(funds, at)| (funds, *at)),
-            Account::Balance(id) | Account::Reserved(id) => self.changed.get_mut(&id).map(|it| {
+        let pool = match account {
+            Account::Issuance | Account::Interbank { .. } => Some(ISSUANCE),
+            Account::Netting(id) => Some((AccountKind::Netting, id.0)),
+            Account::Remote { ledger, .. } => Some((AccountKind::Remote, ledger.0)),
+            Account::Balance(_) | Account::Reserved(_) | Account::Clearing => None,
+        };
+        let seen = match account.wallet() {
+            Some(id) => self.changed.get_mut(&id).map(|it| {
                 let [balance, reserved] = &mut it.accounts;
                 (if account == Account::Balance(id) { balance } else { reserved }, it.seen_at)
             }),
+            None => pool.and_then(|id| self.pools.get_mut(&id)).map(|(funds, at)| (funds, *at)),
         };
         let at = Location { height: line.height, position: line.position };
         if let Some((funds, _)) = seen.filter(|(_, seen_at)| at <= *seen_at) {
@@ -225,8 +235,7 @@ impl TrialSums {
                 self.sum_wallet(&category, wallet.accounts);
             }
         }
-        for (pool, (funds, _)) in std::mem::take(&mut self.pools) {
-            let account = pool.map_or(AccountKind::Issuance, |_| AccountKind::Netting);
+        for ((account, _), (funds, _)) in std::mem::take(&mut self.pools) {
             self.sum(account, &Category::default(), funds);
         }
         Ok(())

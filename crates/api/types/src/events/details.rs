@@ -6,8 +6,8 @@ use kanjo_types::journal::PostingKind;
 use kanjo_types::money::Direction;
 use kanjo_types::record::auxiliary::ScheduleStatus;
 use kanjo_types::{
-    Amount, Date, Hash, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId, UserId,
-    WalletId,
+    Amount, ClientId, Date, Hash, PaymentId, PaymentRequestId, PendingId, ScheduleId, TokenId,
+    UserId, WalletId,
 };
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -120,6 +120,12 @@ pub enum EventType {
     /// Money moved for a netting, a zone or a bridge, or an entry was imported.
     #[serde(rename = "funds.moved")]
     FundsMoved,
+    /// Money left for a wallet on another ledger, which reports the payment when it arrives.
+    #[serde(rename = "funds.sent")]
+    FundsSent,
+    /// Another ledger refused money, which is back in the wallet.
+    #[serde(rename = "funds.returned")]
+    FundsReturned,
     /// A redemption that the wallet's owner signed was not made.
     #[serde(rename = "funds.declined")]
     FundsDeclined,
@@ -260,6 +266,14 @@ pub struct EventPayment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::TokenId>)]
     pub payee_token: Option<TokenId>,
+    /// This ledger's client of the payer's ledger, if that is another one.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer_ledger: Option<ClientId>,
+    /// The same for the payee's ledger.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payee_ledger: Option<ClientId>,
     /// The value date, if the transaction names one; absent in `payment.refunded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Date>)]
@@ -304,6 +318,14 @@ pub struct EventMovement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::TokenId>)]
     pub payee_token: Option<TokenId>,
+    /// This ledger's client of the payer's ledger, if that is another one.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer_ledger: Option<ClientId>,
+    /// The same for the payee's ledger.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payee_ledger: Option<ClientId>,
     /// The value date, if the transaction names one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<schema::Date>)]

@@ -51,7 +51,7 @@ impl<'a> KindFacts<'a> {
             payer: posting.from.party(),
             payee: posting.to.party(),
             reference: &posting.reference,
-            has_item: posting.item.is_some(),
+            has_item: posting.item.is_some() && posting.arrival().is_none(),
         }
     }
 

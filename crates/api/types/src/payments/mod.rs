@@ -18,7 +18,7 @@ pub use labels::{
     row_of_item,
 };
 pub use movement::{Movement, treasury_of};
-pub use returns::{ReturnRow, Returns};
+pub use returns::{Delivery, ReturnRow, Returns};
 pub use transaction::{StoredTransaction, all_attempts, is_duplicate, is_signed_for};
 pub use views::{
     MOVEMENTS_ENCODING, MOVEMENTS_HEADER, MovementPage, MovementView, TRANSACTIONS_MAX,
@@ -76,6 +76,10 @@ pub enum PaymentStatus {
     PartlyReversed,
     /// All that had not been refunded was reversed.
     Reversed,
+    /// The money has left for the payee's ledger, whose answer has not arrived.
+    Pending,
+    /// The payee's ledger has refused the money, and the payer has it back with its fee.
+    Returned,
 }
 
 impl PaymentStatus {
@@ -93,6 +97,8 @@ impl PaymentStatus {
             Self::Refunded => "refunded",
             Self::PartlyReversed => "partly_reversed",
             Self::Reversed => "reversed",
+            Self::Pending => "pending",
+            Self::Returned => "returned",
         }
     }
 
@@ -151,6 +157,8 @@ pub enum PaymentStepKind {
     Reversed,
     /// A reversal was paid back, or the seizure was reversed.
     Reinstated,
+    /// The payee's ledger sent the money back.
+    Returned,
 }
 
 impl PaymentStepKind {
@@ -168,6 +176,7 @@ impl PaymentStepKind {
             Self::Refunded => "refunded",
             Self::RefundReversed => "refund_reversed",
             Self::Reinstated => "reinstated",
+            Self::Returned => "returned",
             Self::Reversed => "reversed",
         }
     }

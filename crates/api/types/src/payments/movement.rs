@@ -82,6 +82,12 @@ impl<'a> Movement<'a> {
         self.transaction.movement(number?)
     }
 
+    /// Returns the key of the channel through which it has left for another ledger, if it has.
+    #[must_use]
+    pub fn channel(self) -> Option<RowKey> {
+        self.posting.to.ledger().map(|client| RowKey::channel(self.posting.token, client))
+    }
+
     /// Returns the fee that the payer paid on top, in its own token.
     #[must_use]
     pub fn fee(self) -> Amount {
@@ -105,10 +111,14 @@ impl<'a> Movement<'a> {
     /// refunds or whose chargeback it repays.
     #[must_use]
     pub fn item(self) -> Option<Item> {
-        self.unstated_payment().map(Item::Payment).or(self.posting.item)
+        let payment = self.unstated_payment().or(self.posting.counts_against());
+        payment
+            .map(Item::Payment)
+            .or(self.posting.item.filter(|_| self.posting.arrival().is_none()))
     }
 
-    /// Returns the payment that a declined refund or a repayment is for. Their postings lack it.
+    /// Returns the payment whose label it takes although its operation has no evidence of it: as a
+    /// declined refund, a repayment, or a refund or return from another ledger.
     fn unstated_payment(self) -> Option<PaymentId> {
         let StoredTransaction { entry, body, .. } = self.transaction;
         match (self.posting.kind, self.posting.item) {
@@ -124,7 +134,7 @@ impl<'a> Movement<'a> {
                     _ => None,
                 })
             }
-            _ => None,
+            _ => self.posting.from.ledger().and(self.posting.counts_against()),
         }
     }
 

@@ -8,6 +8,18 @@ use kanjo_types::record::RowKey;
 use kanjo_types::stored::Location;
 use kanjo_types::{Amount, PaymentId, Record, Table};
 
+/// What the payer's ledger knows of the money that a posting has debited.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Delivery {
+    /// The payee's ledger has sent it back.
+    Returned,
+    /// The payee has got it. That is so at once unless it is on another ledger.
+    #[default]
+    Credited,
+    /// The payee's ledger has not answered.
+    Pending,
+}
+
 /// What has gone back of a payment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Returns {
@@ -17,6 +29,8 @@ pub struct Returns {
     pub reversed: Amount,
     /// The part of `reversed` that the payee still owes as a claim, or whose claim was cancelled.
     pub unrecovered: Amount,
+    /// Whether the payment has arrived.
+    pub delivery: Delivery,
 }
 
 impl Returns {
@@ -25,7 +39,18 @@ impl Returns {
     pub fn of(record: &Record) -> Self {
         let Record::Refund(it) = record else { return Self::default() };
         let reversed = Amount(it.reversed.0.saturating_add(it.seized.0));
-        Self { refunded: it.refunded, reversed, unrecovered: it.unrecovered }
+        let delivery =
+            if it.paid == Amount::ZERO { Delivery::Returned } else { Delivery::Credited };
+        Self { refunded: it.refunded, reversed, unrecovered: it.unrecovered, delivery }
+    }
+
+    /// Returns what is known of a payment at `height` that has no row in `refunds`. `channel` is
+    /// the one through which it has left, if it has, and must not be newer than that table.
+    #[must_use]
+    pub fn none(channel: Option<&Record>, height: u64) -> Self {
+        let is_pending = matches!(channel, Some(Record::Channel(it)) if it.is_pending(height));
+        let delivery = if is_pending { Delivery::Pending } else { Delivery::Credited };
+        Self { delivery, ..Self::default() }
     }
 
     /// Returns what can still go back of `paid`.
@@ -38,6 +63,8 @@ impl Returns {
     #[must_use]
     pub fn status(self, kind: PostingKind, paid: Amount) -> PaymentStatus {
         match (self.reversed.0, self.refunded.0, self.left_of(paid).0) {
+            _ if self.delivery == Delivery::Pending => PaymentStatus::Pending,
+            _ if self.delivery == Delivery::Returned => PaymentStatus::Returned,
             (1.., _, 0) => PaymentStatus::Reversed,
             (1.., _, _) => PaymentStatus::PartlyReversed,
             (_, 1.., 0) => PaymentStatus::Refunded,
@@ -79,7 +106,9 @@ impl ReturnRow {
             let after = Returns::of(record);
             // Without its predecessor, a version does not show what changed.
             let Some(before) = previous.replace(after) else { continue };
+            let returned = transaction.return_of(self.payment).map(|it| it.amount);
             let changes = [
+                (PaymentStepKind::Returned, returned.filter(|_| after.delivery != before.delivery)),
                 (PaymentStepKind::Refunded, after.refunded.checked_sub(before.refunded)),
                 (PaymentStepKind::RefundReversed, before.refunded.checked_sub(after.refunded)),
                 (PaymentStepKind::Reversed, after.reversed.checked_sub(before.reversed)),

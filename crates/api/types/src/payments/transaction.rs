@@ -7,7 +7,7 @@ use kanjo_types::split::apportion;
 use kanjo_types::stored::{Entry, Location, decode_signed};
 use kanjo_types::transaction::{PayRequest, Refund, Reserve, Split};
 use kanjo_types::{
-    Amount, Operation, Record, ResultCode, TokenId, TransactionBody, UserId, WalletId,
+    Amount, Operation, PaymentId, Record, ResultCode, TokenId, TransactionBody, UserId, WalletId,
 };
 
 /// A recorded transaction with its postings.
@@ -157,6 +157,14 @@ impl StoredTransaction {
     /// Returns those of the [movements](Self::movements) that [are payments](Movement::is_payment).
     pub fn payments(&self) -> impl Iterator<Item = Movement<'_>> {
         self.movements().filter(|it| it.is_payment())
+    }
+
+    /// Returns the posting with which this transaction has given `payment` back to its payer,
+    /// because the payee's ledger had refused it.
+    #[must_use]
+    pub fn return_of(&self, payment: PaymentId) -> Option<&Posting> {
+        let mut returns = self.postings.iter().filter(|it| it.kind == PostingKind::Return);
+        returns.find(|it| it.item == Some(Item::Payment(payment)))
     }
 
     /// Returns a step that this transaction made.

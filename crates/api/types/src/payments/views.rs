@@ -6,7 +6,7 @@ use crate::schema;
 use borsh::{BorshDeserialize, BorshSerialize};
 use kanjo_types::journal::PostingKind;
 use kanjo_types::record::TokenRecord;
-use kanjo_types::{Amount, Date, PaymentId, ResultCode, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, ClientId, Date, PaymentId, ResultCode, TokenId, UserId, WalletId};
 use serde::{Deserialize, Serialize};
 use std::mem::replace;
 use utoipa::ToSchema;
@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 /// outcomes, in Borsh, if it can.
 pub const MOVEMENTS_HEADER: &str = "kanjo-movements";
 /// The value of that header. It changes with the binary form of a [`MovementView`].
-pub const MOVEMENTS_ENCODING: &str = "1";
+pub const MOVEMENTS_ENCODING: &str = "2";
 /// Maximum number of transactions whose movements one request returns.
 pub const TRANSACTIONS_MAX: usize = 1_000;
 
@@ -27,7 +27,7 @@ pub struct MovementView {
     /// Its transaction and the number of its posting.
     #[schema(value_type = schema::PaymentId)]
     pub id: PaymentId,
-    /// Between banks, its id in the other bank's token.
+    /// Between banks, its id in the other bank's token. From another ledger, its id there.
     #[schema(value_type = Option<schema::PaymentId>)]
     pub other_id: Option<PaymentId>,
     /// What it is.
@@ -45,6 +45,10 @@ pub struct MovementView {
     /// The reason if the status is `failed`.
     #[schema(value_type = Option<schema::ResultCode>)]
     pub failure: Option<ResultCode>,
+    /// The reason if the status is `returned`.
+    #[schema(value_type = Option<schema::ResultCode>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub return_reason: Option<ResultCode>,
     /// Height of the block.
     pub height: u64,
     /// Time of the block, in milliseconds since 1970-01-01 UTC.
@@ -64,6 +68,14 @@ pub struct MovementView {
     /// The token of the payee's bank, if that is another one.
     #[schema(value_type = Option<schema::TokenId>)]
     pub payee_token: Option<TokenId>,
+    /// This ledger's client of the payer's ledger, if that is another one.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer_ledger: Option<ClientId>,
+    /// The same for the payee's ledger.
+    #[schema(value_type = Option<schema::ClientId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payee_ledger: Option<ClientId>,
     /// The value date, if it names one.
     #[schema(value_type = Option<schema::Date>)]
     pub value_date: Option<Date>,
@@ -137,13 +149,17 @@ impl MovementView {
         let Movement { transaction, posting, .. } = movement;
         Self {
             id: movement.id(),
-            other_id: movement.other_leg().map(Movement::id),
+            other_id: movement
+                .other_leg()
+                .map(Movement::id)
+                .or(posting.arrival().map(|it| it.origin)),
             kind,
             posting_kind: posting.kind,
             author: movement.author(),
             operation: posting.operation,
             status: movement.status(returns),
             failure: transaction.failure,
+            return_reason: None,
             height: transaction.entry.record.height,
             time_ms: transaction.entry.record.time_ms,
             token: posting.token,
@@ -151,6 +167,8 @@ impl MovementView {
             to: movement.payee(),
             payer_token: posting.from.other_token(),
             payee_token: posting.to.other_token(),
+            payer_ledger: posting.from.ledger(),
+            payee_ledger: posting.to.ledger(),
             value_date: posting.value_date,
             amount: posting.amount,
             fee: movement.fee(),
@@ -181,9 +199,11 @@ impl MovementView {
     /// Returns what is left to refund.
     #[must_use]
     pub fn refundable(&self) -> Amount {
-        let Self { refunded, reversed, unrecovered, .. } = *self;
-        let is_refundable = self.failure.is_none() && self.posting_kind.is_payment();
-        let left = Returns { refunded, reversed, unrecovered }.left_of(self.amount);
+        let Self { refunded, reversed, status, .. } = *self;
+        let is_refundable = self.failure.is_none()
+            && self.posting_kind.is_payment()
+            && !matches!(status, PaymentStatus::Pending | PaymentStatus::Returned);
+        let left = Returns { refunded, reversed, ..Returns::default() }.left_of(self.amount);
         if is_refundable { left } else { Amount::ZERO }
     }
 
@@ -195,6 +215,7 @@ impl MovementView {
             other_id: self.other_id,
             status: self.status,
             failure: self.failure,
+            return_reason: self.return_reason,
             transaction_id: self.id.transaction,
             height: self.height,
             time_ms: self.time_ms,
@@ -208,6 +229,8 @@ impl MovementView {
             to: self.to?,
             payer_token: self.payer_token,
             payee_token: self.payee_token,
+            payer_ledger: self.payer_ledger,
+            payee_ledger: self.payee_ledger,
             value_date: self.value_date,
             amount: self.amount,
             fee: self.fee,

@@ -12,8 +12,8 @@ use kanjo_types::journal::{Account, JournalLine, PostingKind, Side, block_lines}
 use kanjo_types::stored::{Block, Entry, decode_signed};
 use kanjo_types::transaction::PayInterest;
 use kanjo_types::{
-    Amount, Date, Hash, NettingId, Operation, Record, SignedAmount, TokenId, TransactionId,
-    WalletId,
+    Amount, ClientId, Date, Hash, NettingId, Operation, Record, SignedAmount, TokenId,
+    TransactionId, WalletId,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -88,6 +88,7 @@ pub(super) struct BooksAudit {
     wallets: BTreeMap<WalletId, WalletHistory>,
     issuance: Changes,
     nettings: BTreeMap<NettingId, Changes>,
+    ledgers: BTreeMap<ClientId, Changes>,
     report: Report,
 }
 
@@ -98,7 +99,7 @@ fn too_large() -> CliError {
 impl BooksAudit {
     pub(super) fn new(token: TokenId, rule: String) -> CliResult<Self> {
         let zone = TimeZone::posix(&rule).map_err(untrusted)?;
-        let (wallets, issuance, nettings, report) = Default::default();
+        let (wallets, issuance, nettings, ledgers, report) = Default::default();
         let claimed_zone = (rule, zone);
         Ok(Self {
             token,
@@ -107,6 +108,7 @@ impl BooksAudit {
             wallets,
             issuance,
             nettings,
+            ledgers,
             report,
         })
     }
@@ -151,6 +153,9 @@ impl BooksAudit {
             }
             Account::Issuance | Account::Interbank { .. } => self.issuance.add(date, change),
             Account::Netting(id) => self.nettings.entry(id).or_default().add(date, change),
+            Account::Remote { ledger, .. } => {
+                self.ledgers.entry(ledger).or_default().add(date, change)
+            }
             Account::Clearing => Some(()),
         }
     }
@@ -189,7 +194,11 @@ impl BooksAudit {
         }
         let nettings =
             self.nettings.iter_mut().map(|(id, changes)| (Account::Netting(*id), changes));
-        for (account, changes) in nettings.chain([(Account::Issuance, &mut self.issuance)]) {
+        let ledgers = self.ledgers.iter_mut();
+        let ledgers = ledgers.map(|(id, it)| (Account::Remote { ledger: *id, wallet: None }, it));
+        for (account, changes) in
+            nettings.chain(ledgers).chain([(Account::Issuance, &mut self.issuance)])
+        {
             balances.add((account.name(), ""), changes.close(through)?)?;
         }
         let (signed, computed) = (close.trial_balance, balances.digest(self.token, through));

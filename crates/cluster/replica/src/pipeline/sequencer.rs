@@ -1100,7 +1100,7 @@ impl<E: Environment> Sequencer<E> {
             self.open.context = None;
             return None;
         }
-        let open = std::mem::replace(&mut self.open, OpenBlock::new());
+        let mut open = std::mem::replace(&mut self.open, OpenBlock::new());
         let block = match open.context {
             Some(context) if !open.entries.is_empty() => {
                 let final_height = self.env.final_height();
@@ -1110,6 +1110,8 @@ impl<E: Environment> Sequencer<E> {
                 // Call this only for a block that is really produced. If no block recorded its time
                 // and the clock were set back, expired transactions could be accepted again.
                 ledger.state_mut().begin_block(context);
+                let position = narrow(open.entries.len(), "blocks are bounded");
+                open.entries.extend(ledger.send_packets(context, position));
                 let effects = ledger.state_mut().end_block();
                 self.due_ms = ledger.next_due_ms();
                 let membership = ledger.membership().clone();

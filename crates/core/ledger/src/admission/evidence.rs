@@ -48,7 +48,14 @@ pub(crate) fn cost_ms(transaction: &SignedTransaction) -> usize {
 pub(crate) fn check(transaction: &SignedTransaction) -> Result<(), RefusalError> {
     match transaction.body.operations.first() {
         Some(Operation::RelayPackets { evidence, .. }) => {
-            decode::<PacketEvidence>(evidence).map_err(invalid)?.check().map_err(invalid)
+            let evidence = decode::<PacketEvidence>(evidence).map_err(invalid)?;
+            // A member that lacks a table cannot decode the evidence.
+            let mut tables = evidence.proof.ranges.iter().map(|range| range.table);
+            if let Some(table) = tables.find(|it| it.protocol() > transaction.body.version) {
+                let field = format!("body.version: must be {}", table.protocol());
+                return Err(RefusalError::new(Refusal::UnsupportedVersion, field));
+            }
+            evidence.check().map_err(invalid)
         }
         Some(Operation::ReportMisbehaviour { evidence, .. }) => {
             decode::<Misbehaviour>(evidence).map_err(invalid)?.check().map_err(invalid)

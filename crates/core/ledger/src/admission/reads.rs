@@ -12,21 +12,36 @@ use kanjo_types::{Operation, TokenId, TransactionBody, UserId, WalletId};
 
 type StateKey = (WalletId, TokenId);
 
-/// The rows that a payment names. A payment is one transfer, which may have further signers and a
-/// label. That is what the Wallets Manager and the SDKs send for an order.
+/// The rows that a payment names. A payment is one transfer, which may have further signers, the
+/// ledger of its payee and a label. That is what the Wallets Manager and the SDKs send for an order.
 #[derive(Clone, Copy)]
 pub(crate) struct Payment<'a> {
     /// The wallet states of the payer and the payee.
     pub states: [StateKey; 2],
+    /// Whether it names another ledger for its payee.
+    pub crosses: bool,
     pub external_id: Option<&'a RowKey>,
 }
 
-/// Returns the wallet states of a payment, and its label if it has one.
-fn parts_of_payment(body: &TransactionBody) -> Option<([StateKey; 2], Option<&Operation>)> {
+impl Payment<'_> {
+    /// Returns the states that it writes, with the payer's in place of one on another ledger.
+    pub(crate) fn written(&self) -> [StateKey; 2] {
+        let [payer, payee] = self.states;
+        [payer, if self.crosses { payer } else { payee }]
+    }
+}
+
+/// Returns a payment without its external id, and its label if it has one.
+fn parts_of_payment(body: &TransactionBody) -> Option<(Payment<'static>, Option<&Operation>)> {
     let ([Operation::Parties { .. }, operations @ ..] | operations) = &body.operations[..];
+    let (located, operations) = match operations {
+        [Operation::Locate { wallet, .. }, rest @ ..] => (Some(wallet), rest),
+        _ => (None, operations),
+    };
     let [Operation::Transfer { token, from, to, .. }, label @ ..] = operations else { return None };
+    let (states, crosses) = ([(*from, *token), (*to, *token)], located == Some(to));
     matches!(label, [] | [Operation::Label { target: LabelTarget::Operation(_), .. }])
-        .then(|| ([(*from, *token), (*to, *token)], label.first()))
+        .then(|| (Payment { states, crosses, external_id: None }, label.first()))
 }
 
 /// Returns the external id of a payment.
@@ -55,8 +70,8 @@ impl PreparedTransaction {
     }
 
     pub(crate) fn payment(&self) -> Option<Payment<'_>> {
-        let (states, _) = parts_of_payment(&self.transaction.body)?;
-        let payment = Payment { states, external_id: self.external_id.as_ref() };
+        let (payment, _) = parts_of_payment(&self.transaction.body)?;
+        let payment = Payment { external_id: self.external_id.as_ref(), ..payment };
         (self.raw.len() <= FREE_PAYMENT_BYTES).then_some(payment)
     }
 }

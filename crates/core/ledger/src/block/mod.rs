@@ -15,10 +15,11 @@ use kanjo_proof::proof::{MembershipProof, ProvenReceipt};
 use kanjo_proof::state::StateTree;
 use kanjo_types::block::{Certificate, HEADER_VERSION, Header, SupplyChange};
 use kanjo_types::invariant::{guaranteed, narrow};
+use kanjo_types::journal::Posting;
 use kanjo_types::record::{Record, Table};
 use kanjo_types::stored::{Block, Entry, genesis_receipt};
 use kanjo_types::sub_chain::{SubBlock, SubChains};
-use kanjo_types::{Genesis, Hash, Membership};
+use kanjo_types::{Genesis, Hash, Membership, codec};
 
 /// Estimated bytes per unit of write weight: one auxiliary record part and the wallet states that
 /// change with it.
@@ -43,7 +44,9 @@ pub struct Roots {
 pub fn estimated_bytes(entry: &Entry) -> usize {
     let other_rows = entry.rows.iter().filter(|row| !matches!(row.record, Record::WalletState(_)));
     let weight: usize = other_rows.map(|row| Cost::of(&row.record).weight).sum();
-    let postings: usize = entry.stored_postings.iter().map(kanjo_types::codec::length).sum();
+    // What leaves for another ledger is in a packet too.
+    let size = |it: &Posting| codec::length(it) * if it.to.ledger().is_some() { 2 } else { 1 };
+    let postings: usize = entry.stored_postings.iter().map(size).sum();
     (entry.raw.len() + postings).saturating_add(weight.saturating_mul(WEIGHT_BYTES))
 }
 

@@ -331,7 +331,14 @@ impl<'a> Reexecution<'a> {
             let entry = self.execute(ledger, position, transaction, headers)?;
             self.entries.push(entry);
         }
-        Ok(!self.transactions.first().is_empty())
+        let has_more = !self.transactions.first().is_empty();
+        let position = narrow(self.entries.len(), "a header counts transactions in 32 bits");
+        match (!has_more).then(|| ledger.send_packets(self.block, position)).flatten() {
+            Some(missing) => {
+                Err(BlockMismatch::Due { position, expected: missing.record.id }.into())
+            }
+            None => Ok(has_more),
+        }
     }
 
     fn execute<E: From<BlockMismatch>>(
@@ -347,7 +354,11 @@ impl<'a> Reexecution<'a> {
         };
         let verified = match transaction {
             CheckedTransaction::System(raw) => {
-                return Ok(apply_notice(ledger, self.block, position, &raw)?);
+                let may_send = self.transactions.first().is_empty() && notice_of(&raw).is_none();
+                return Ok(match may_send.then(|| ledger.send_packets(self.block, position)) {
+                    Some(Some(sent)) if sent.raw == raw => sent,
+                    _ => apply_notice(ledger, self.block, position, &raw)?,
+                });
             }
             CheckedTransaction::Verified(verified) => Ok(verified),
             CheckedTransaction::NeedsRecheck(prepared) => verify(ledger, prepared),

@@ -26,7 +26,7 @@ use crate::transaction::commit::{TransactionParts, result_of};
 use crate::transaction::write_set::WriteSet;
 use kanjo_types::fast_path::FastPath;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{Posting, hash_all_journals};
+use kanjo_types::journal::{Posting, PostingKind, hash_all_journals};
 use kanjo_types::record::auxiliary::TermsRecord;
 use kanjo_types::record::{
     Record, RowKey, SpentState, Table, TransactionRecord, WalletStateRecord,
@@ -67,7 +67,7 @@ impl PaymentBatch {
         let Self { mut entries, postings } = self;
         let mut rest = postings.as_slice();
         let own = |entry: &Entry| {
-            let count = if entry.result.is_ok() { 1 + entry.stored_postings.len() } else { 0 };
+            let count = if entry.result.is_ok() { 1 + usize::from(has_fee(entry)) } else { 0 };
             guaranteed(rest.split_off(..count), "a payment has its posting and that of its fee")
         };
         let postings: SmallVec<[_; BATCH_MAX]> = entries.iter().map(own).collect();
@@ -76,8 +76,12 @@ impl PaymentBatch {
     }
 }
 
+fn fee_of(entry: &Entry) -> Option<&Posting> {
+    entry.stored_postings.last().filter(|posting| posting.kind == PostingKind::Fee)
+}
+
 fn has_fee(entry: &Entry) -> bool {
-    !entry.stored_postings.is_empty()
+    fee_of(entry).is_some()
 }
 
 fn location(entry: &Entry) -> Location {
@@ -103,7 +107,7 @@ fn link_fees(entries: &mut [Entry], blinds: bool) {
     let mut newest = SmallVec::<[(WalletStateRecord, Hash, Location); 1]>::new();
     for entry in entries.iter_mut().filter(|entry| has_fee(entry)) {
         let at = location(entry);
-        let fee = guaranteed(entry.stored_postings.first(), "a fee has a posting").amount;
+        let fee = guaranteed(fee_of(entry), "a fee has a posting").amount;
         let row = guaranteed(entry.rows.last_mut(), "the receiver's state is the last row");
         let Record::WalletState(state) = &mut row.record else { unreachable!("it is a state") };
         let same = newest.iter().position(|(other, ..)| other.key() == state.key());
@@ -223,9 +227,9 @@ impl State {
         // The keys alone reveal most conflicts, without reading the rows.
         let is_conflict_free = |transaction: &&'a VerifiedTransaction| {
             let Some(payment) = transaction.prepared().payment() else { return false };
-            let is_conflict_free = !payment.states.iter().any(|key| states.contains(key))
+            let is_conflict_free = !payment.written().iter().any(|key| states.contains(key))
                 && !payment.external_id.is_some_and(|key| external_ids.contains(&key));
-            states.extend(payment.states);
+            states.extend(payment.written());
             external_ids.extend(payment.external_id);
             is_conflict_free
         };
@@ -256,11 +260,16 @@ impl State {
         transaction: &VerifiedTransaction,
         time_ms: u64,
     ) -> Option<Footprint> {
-        let Payment { states: [from, to], .. } = transaction.prepared().payment()?;
+        let Payment { states: [from, to], crosses, .. } = transaction.prepared().payment()?;
         if from == to || !self.are_signers_current(transaction) || self.may_be_routed(to.0, to.1) {
             return None;
         }
-        let (payer, payee) = (self.states().get(&from)?, self.states().get(&to)?);
+        if crosses && self.wallets().contains(&to.0) {
+            return None;
+        }
+        let payer = self.states().get(&from)?;
+        // A payee on another ledger adds no row to the payer's.
+        let payee = if crosses { payer } else { self.states().get(&to)? };
         let token = &self.tokens().get(&from.1)?.record;
         let Some(rules) = token.rules.as_deref() else { return Some(Footprint::default()) };
         let policy = rules.at(time_ms);
@@ -298,7 +307,7 @@ impl State {
         }
     }
 
-    /// Installs the wallet states of a hashed payment, and counts its fee.
+    /// Installs the wallet states of a hashed payment, counts its fee, and sends it if it crosses.
     pub(super) fn install_states(&mut self, entry: &Entry) {
         for (row, state) in entry.rows.iter().filter_map(|row| Some((row, row.state()?))) {
             // The versions were built before any was installed. If two payments had a wallet state
@@ -307,7 +316,9 @@ impl State {
             assert_eq!(current, Some(state.previous), "a batch has no conflicts");
             self.install(row, location(entry), entry.record.time_ms);
         }
-        entry.stored_postings.iter().for_each(|fee| self.add_fees(&[(fee.token, fee.amount)]));
+        fee_of(entry).inspect(|fee| self.add_fees(&[(fee.token, fee.amount)]));
+        // If the payment crosses, it implies no posting, so the stored ones have their numbers.
+        self.add_to_outbox(&entry.record, &entry.stored_postings, &[]);
     }
 
     /// Adds the payment in the write set to `batch`, with its hashes left at zero.

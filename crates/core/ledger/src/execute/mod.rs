@@ -13,6 +13,7 @@ pub(crate) mod dry_run;
 pub(crate) mod growth;
 mod idempotency;
 mod notice;
+mod packets;
 pub(crate) mod parallel;
 mod run;
 mod timers;

@@ -35,7 +35,7 @@ use kanjo_types::sub_chain::SubChains;
 use kanjo_types::transaction::RefusalError;
 use kanjo_types::{Hash, TokenId};
 
-/// More than the work of a payment's three operations, its fee and its external id.
+/// More than the work of a payment's four operations, its credit, its fee and its external id.
 const PAYMENT_WORK_MAX: usize = 8 * OPERATION;
 /// Under limits per user, a payment runs in parallel only if its two users have at most this many
 /// wallets. They are counted in advance, and nobody is charged for that.
@@ -74,7 +74,7 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     /// Returns the wallets or users that no other payment of its wave may have.
     fn conflict_keys(&self) -> [([u8; 16], TokenId); 2] {
-        let [(payer, token), (payee, _)] = self.payment.states;
+        let [(payer, token), (payee, _)] = self.payment.written();
         let ids = self.footprint.owners.map_or([payer.0, payee.0], |it| it.map(|owner| owner.0));
         ids.map(|id| (id, token))
     }

@@ -14,7 +14,7 @@ use crate::transaction::{Context, Transaction};
 use crate::work::{self, BLOCK_WEIGHT_MAX, DUE_WORK_MAX};
 use bytes::Bytes;
 use kanjo_types::stored::Entry;
-use kanjo_types::transaction::{BODY_VERSION, LEDGER};
+use kanjo_types::transaction::LEDGER;
 use kanjo_types::{Hash, Operation, SignedTransaction, TransactionBody, codec};
 
 /// Limit on the timers that fire in one block. The rest fire in later blocks, as they do once the
@@ -44,13 +44,14 @@ impl Ledger {
         salt: u64,
         operation: Operation,
     ) -> SignedTransaction {
+        let operations = vec![operation];
         let body = TransactionBody {
-            version: BODY_VERSION,
+            version: TransactionBody::version_for(&operations),
             chain: self.chain(),
             author: LEDGER,
             valid_until_ms: block.time_ms,
             salt,
-            operations: vec![operation],
+            operations,
             idempotency_key: None,
         };
         SignedTransaction { body, signatures: Default::default() }

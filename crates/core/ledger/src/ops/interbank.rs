@@ -42,6 +42,9 @@ pub(crate) fn set_interbank_terms(
     tx.check_not_zone_money(token, &[terms.wallet])?;
     tx.check_not_zone_money(other, &[])?;
     tx.check_not_zone_money(terms.settlement_token, &[])?;
+    if tx.committed().channels_of(token).next().is_some() {
+        return Err(ResultCode::NotShareable);
+    }
     // A guest token's supply follows its bridge.
     if tx.is_guest_token(token) || can_be_reversed(tx, terms.settlement_token) {
         return Err(ResultCode::PolicyForbids);

@@ -7,6 +7,7 @@ pub(crate) mod books;
 pub(crate) mod bridge;
 mod carry;
 pub(crate) mod contract;
+pub(crate) mod crossing;
 pub mod governance;
 pub(crate) mod interbank;
 pub mod money;
@@ -20,6 +21,7 @@ use crate::ops::books::{classify, define_category, import_entries, open_books};
 use crate::ops::bridge::apply_bridge;
 use crate::ops::carry::carry;
 use crate::ops::contract::apply_contract;
+use crate::ops::crossing::channel::{join_token, locate, open_channel};
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
 use crate::ops::governance::approval::{
     approve_action, expire_action, finish_action, order_action, reject_action,
@@ -64,6 +66,7 @@ use crate::ops::zone::application::apply_zone;
 use crate::ops::zone::binding::add_postings_to_bindings;
 use crate::ops::zone::client::{register_zone, report_misbehaviour, revive_zone};
 use crate::ops::zone::packet::relay_packets;
+use crate::transaction::rows::TokenDescription;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{self, CURVE_OPERATION, DEFINITION, OPERATION, POSTING, ROW_WRITTEN};
 use kanjo_types::Operation;
@@ -79,6 +82,7 @@ pub(crate) fn apply_within_limits(
     let first_posting = tx.postings().len();
     apply(tx, operation)?;
     add_postings_to_bindings(tx, first_posting)?;
+    tx.check_sole_payer()?;
     tx.check_limits()
 }
 
@@ -201,6 +205,14 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
             confirm_settlement(price(0)?, *token, *other, *settled)
         }
         Operation::Carry { step, .. } => carry(price(POSTING * step.size())?, step),
+        Operation::Locate { wallet, ledger } => price(0).map(|tx| locate(tx, *wallet, *ledger)),
+        Operation::OpenChannel { token, ledger, daily_limit } => {
+            open_channel(price(0)?, *token, *ledger, *daily_limit)
+        }
+        Operation::JoinToken { ledger, token, symbol, name, decimals, daily_limit } => {
+            let description = TokenDescription { symbol, name, decimals: *decimals };
+            join_token(price(2 * ROW_WRITTEN)?, *ledger, *token, description, *daily_limit)
+        }
         Operation::ChangeMembership { change } => {
             change_membership(price(64 * committed.membership().members.len())?, change)
         }
@@ -258,11 +270,12 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::PurgeRelation { relation, .. } if is_system => {
             purge_relation(price(0)?, *relation)
         }
-        // Validation already refuses these from clients. Notices are applied by `execute::notice`.
+        // Validation already refuses these from clients. `execute` applies notices and sends packets.
         Operation::ExpirePending { .. }
         | Operation::ExpireRequest { .. }
         | Operation::RunSchedule { .. }
         | Operation::PurgeRelation { .. }
+        | Operation::SendPackets { .. }
         | Operation::ApplyNotice { .. } => Err(ResultCode::NotPermitted),
     }
 }

@@ -2,8 +2,9 @@
 //! log and the list of changed leaves in step with them.
 
 use crate::state::indexes::Entries;
+use crate::state::outbox::Outgoing;
 use crate::state::rows::{AuxiliaryRow, PackedLocation, StateRow, TokenRow, UserRow, WalletRow};
-use crate::state::supply::held_by_netting;
+use crate::state::supply::held_by_row;
 use crate::state::table::{Change, Placement};
 use crate::state::undo::UndoLog;
 use crate::state::{BlockContext, State};
@@ -34,6 +35,8 @@ pub(crate) struct BlockChanges {
     /// The tokens whose balances changed. May contain duplicates.
     pub(super) touched_tokens: Vec<TokenId>,
     fees: BTreeMap<TokenId, Amount>,
+    /// The messages for other ledgers, each with the position of its transaction.
+    pub(super) outbox: Vec<(u32, Outgoing)>,
     /// The work done, in units.
     pub work: u64,
     /// The weight of the rows written.
@@ -140,7 +143,7 @@ impl State {
     }
 
     pub(super) fn derived_from(table: record::Table, row: &AuxiliaryRow) -> Derived {
-        (Entries::of(table, row), held_by_netting(&row.record))
+        (Entries::of(table, row), held_by_row(&row.record))
     }
 
     /// Replaces what was derived from one version of a row by what is derived from another.
@@ -189,6 +192,7 @@ impl State {
     /// Panics if the balances of a token do not add up to issued − redeemed. That indicates a bug,
     /// and no block may be produced from such a state.
     pub fn end_block(&mut self) -> BlockEffects {
+        assert!(self.changes.outbox.is_empty(), "a block ends by sending its packets");
         let leaves = self.take_leaves();
         self.assert_supplies();
         let changed = std::mem::take(&mut self.changes.supply_changed).into_iter();
@@ -229,6 +233,7 @@ impl State {
         self.changes.supply_changed.clear();
         self.changes.touched_tokens.clear();
         self.changes.fees.clear();
+        self.changes.outbox.clear();
         self.changes.work = 0;
         self.changes.weight = 0;
     }

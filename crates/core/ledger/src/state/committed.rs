@@ -8,6 +8,7 @@ use crate::state::relations::live;
 use crate::state::rows::{AuxiliaryRow, TokenRow, UserRow, WalletRow};
 use crate::state::{BlockContext, State, partitions};
 use kanjo_types::carry::OriginRecord;
+use kanjo_types::crossing::ChannelRecord;
 use kanjo_types::interbank::InterbankRecord;
 use kanjo_types::membership::Membership;
 use kanjo_types::protocol;
@@ -77,6 +78,24 @@ impl<'a> Committed<'a> {
         let (first, last) = RowKey::range_of_token(token);
         let rows = self.range(Table::InterbankAgreements, first, last);
         rows.filter_map(|row| InterbankRecord::from_record(&row.record))
+    }
+
+    fn channels_in(
+        self,
+        (first, last): (RowKey, RowKey),
+    ) -> impl Iterator<Item = &'a ChannelRecord> {
+        let range = || self.range(Table::Channels, first, last);
+        let rows = (!self.is_empty(Table::Channels)).then(range).into_iter().flatten();
+        rows.filter_map(|row| ChannelRecord::from_record(&row.record))
+    }
+
+    pub(crate) fn channels_of(self, token: TokenId) -> impl Iterator<Item = &'a ChannelRecord> {
+        self.channels_in(RowKey::range_of_token(token))
+    }
+
+    /// Returns all channels, in order of token.
+    pub(crate) fn channels(self) -> impl Iterator<Item = &'a ChannelRecord> {
+        self.channels_in(RowKey::all_channels())
     }
 
     /// Returns whether the guardians of `user` have approved a recovery that is still open.

@@ -113,6 +113,9 @@ fn timer_of(record: &Record) -> Option<(u64, Operation)> {
         | Record::Interbank(_)
         | Record::WalletBank(_)
         | Record::Origin(_)
+        | Record::Channel(_)
+        | Record::ChannelPacket(_)
+        | Record::Route(_)
         | Record::BridgeToken(_) => None,
     }
 }

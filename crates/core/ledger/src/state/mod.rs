@@ -12,6 +12,7 @@ pub(crate) mod contracts;
 mod durable;
 pub(crate) mod indexes;
 mod membership;
+pub(crate) mod outbox;
 pub mod past;
 pub(crate) mod relation_index;
 pub(crate) mod relations;

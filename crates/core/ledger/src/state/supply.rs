@@ -20,10 +20,12 @@ pub struct SupplyMismatch {
     pub outstanding: u128,
 }
 
-/// Returns the token and amount that a netting holds, which count towards the circulating total.
-pub(crate) fn held_by_netting(record: &Record) -> Option<(TokenId, u128)> {
+/// Returns the token and amount that a netting holds, or that are on other ledgers. Both count
+/// towards the circulating total.
+pub(crate) fn held_by_row(record: &Record) -> Option<(TokenId, u128)> {
     match record {
         Record::Netting(netting) => Some((netting.token, netting.held.0)),
+        Record::Channel(it) => Some((it.token, it.paid_out().0.wrapping_sub(it.received.amount.0))),
         _ => None,
     }
 }
@@ -50,7 +52,7 @@ impl State {
         assert_eq!(
             row.record.issued.0.checked_sub(row.record.redeemed.0),
             Some(self.circulating(token)),
-            "balances, reservations and nettings of token {token} add up to issued - redeemed"
+            "balances, reservations, nettings and channels of token {token} add up to its supply"
         );
     }
 
@@ -65,8 +67,8 @@ impl State {
         self.committed().hides_totals(token, self.next_block())
     }
 
-    /// Returns a token's circulating total: balances, reservations and netting holdings, less
-    /// overdrafts.
+    /// Returns a token's circulating total: balances, reservations, netting holdings and the
+    /// positions of channels, less overdrafts.
     #[must_use]
     pub fn circulating(&self, token: TokenId) -> u128 {
         let position = token.0.saturating_sub(1) as usize;
@@ -84,9 +86,9 @@ impl State {
             let sum = sums.entry(row.token).or_default();
             *sum = sum.wrapping_add(row.worth());
         }
-        let nettings = self.auxiliary(record::Table::Nettings);
-        let rows = nettings.scan(RowKey::MIN);
-        for (token, held) in rows.filter_map(|row| held_by_netting(&row.record)) {
+        let tables = [record::Table::Nettings, record::Table::Channels];
+        let rows = tables.into_iter().flat_map(|table| self.auxiliary(table).scan(RowKey::MIN));
+        for (token, held) in rows.filter_map(|row| held_by_row(&row.record)) {
             let sum = sums.entry(token).or_default();
             *sum = sum.wrapping_add(held);
         }

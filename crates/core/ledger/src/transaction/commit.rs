@@ -143,6 +143,7 @@ impl State {
         states.iter().for_each(|row| self.install(row, at, record.time_ms));
         assert_eq!(rows.len(), count, "every pending write produced a version");
         self.add_fees(&write_set.fees);
+        self.add_to_outbox(record, &write_set.postings, &write_set.outgoing);
         rows
     }
 
@@ -160,13 +161,15 @@ impl State {
             implied: false,
             retired: None,
         }));
+        let crosses = write_set.postings.first().is_some_and(|it| it.to.ledger().is_some());
+        let parties: &[bool] = if crosses { &[true] } else { &[true, true] };
         let is_expected = rows.len() == write_set.order.len()
             && matches!(
-                (named, &write_set.fees[..]),
-                ([true, true], []) | ([true, true, false], [_])
+                (named.strip_prefix(parties), &write_set.fees[..]),
+                (Some([]), []) | (Some([false]), [_])
             )
-            && write_set.postings.len() + 1 == named.len();
-        assert!(is_expected, "a payment writes two balances, its fee and its external id at most");
+            && write_set.postings.len() == 1 + write_set.fees.len();
+        assert!(is_expected, "a payment writes its balances, its fee and its external id at most");
         rows.extend(self.state_rows(write_set, Hash::ZERO, named));
         rows
     }

@@ -147,7 +147,9 @@ impl Cost {
                 ];
                 Self { holdings, ..by_size }
             }
-            Record::Label(_) | Record::Close(_) => by_size,
+            Record::Label(_) | Record::Close(_) | Record::Channel(_) | Record::ChannelPacket(_) => {
+                by_size
+            }
             Record::EvmCode(it) => Self { weight: 1 + it.code.len() / 128, ..plain },
             Record::EvmReceipt(_)
             | Record::ZoneReceipt(_)
@@ -186,6 +188,7 @@ impl Cost {
             | Record::Interbank(_)
             | Record::WalletBank(_)
             | Record::Origin(_)
+            | Record::Route(_)
             | Record::BridgeTransfer(_) => plain,
         }
     }

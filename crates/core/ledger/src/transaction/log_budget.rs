@@ -76,6 +76,8 @@ impl RowClass {
             | Record::Bridge(_)
             | Record::BridgeTransfer(_) => Self::Privileged,
             Record::EvmReceipt(_) => Self::Charged,
+            // It changes only if the evidence has brought news, of any size.
+            Record::Channel(_) if is_relay => Self::Privileged,
             Record::EvmStorage(_) => Self::Allowance(ITEM_BYTES),
             // The growth budget bounds the first versions.
             Record::Label(_)
@@ -125,6 +127,9 @@ impl RowClass {
             | Record::Interbank(_)
             | Record::WalletBank(_)
             | Record::Origin(_)
+            | Record::Channel(_)
+            | Record::ChannelPacket(_)
+            | Record::Route(_)
             | Record::BridgeToken(_) => ordinary(),
         }
     }
@@ -160,7 +165,8 @@ impl Transaction<'_> {
     /// Returns by how many bytes a successful transaction exceeds its allowance, if it does.
     fn excess(&self, operations: &[Operation], mut bytes: usize) -> Option<usize> {
         let writes = &*self.writes;
-        let balances = writes.states.iter().count().min(2 * writes.postings.len());
+        let remote = writes.postings.iter().filter(|it| it.to.ledger().is_some()).count();
+        let balances = (writes.states.iter().count() + remote).min(2 * writes.postings.len());
         let mut items = balances + writes.wallets.iter().count() + writes.tokens.iter().count();
         for (user, write) in writes.users.iter() {
             match self.committed().user(*user) {

@@ -26,6 +26,7 @@ use crate::state::committed::Committed;
 use crate::state::settings::Settings;
 use crate::state::{BlockContext, State};
 use crate::transaction::cost::WEIGHT_MAX;
+use crate::transaction::money::crossing::SolePayer;
 use crate::transaction::money::dry_run::DryRunNotes;
 use crate::transaction::money::limits::DeferredLimit;
 use crate::transaction::money::privacy::Restriction;
@@ -73,6 +74,8 @@ pub(crate) struct Transaction<'a> {
     /// run must not look at the payer's.
     defers_funds_check: bool,
     deferred_limit: Option<DeferredLimit>,
+    /// Present once a payment has left for another ledger.
+    sole_payer: Option<SolePayer>,
     /// The value date of the postings from now on.
     pub value_date: Option<Date>,
     /// Whether the accountant has approved the value date as part of an action.
@@ -103,6 +106,7 @@ impl<'a> Transaction<'a> {
             operation: 0,
             defers_funds_check: false,
             deferred_limit: None,
+            sole_payer: None,
             value_date: None,
             is_date_approved: false,
             first_with_hidden_funds: None,

@@ -81,8 +81,8 @@ impl State {
     /// Returns the time for which a finished row of `table` stays at least, in milliseconds. It
     /// covers every repeat of the transaction that finished it.
     fn retention_ms(&self, table: Table) -> u64 {
-        // No rule reads a receipt, and there is one for every call.
-        if table == Table::EvmReceipts {
+        // No rule reads a receipt or an emptied packet, and there is one for every call or block.
+        if matches!(table, Table::EvmReceipts | Table::ChannelPackets) {
             return 0;
         }
         let least_ms = if table == Table::Rows { DELETED_ROW_MIN_MS } else { 0 };

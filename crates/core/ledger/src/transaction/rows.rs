@@ -5,13 +5,15 @@ use crate::transaction::cost::Cost;
 use crate::transaction::write_set::{UserWrite, WalletWrite, WriteKey};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work;
-use kanjo_types::invariant::guaranteed;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::{Policy, TokenRules};
 use kanjo_types::record::{AuxiliaryRecord, Record, RowKey, Table, TokenRecord};
 use kanjo_types::zone::client::ClientRecord;
-use kanjo_types::{Access, Amount, ClientId, Hash, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{
+    Access, ActionId, Amount, ClientId, Hash, PaymentId, TokenId, TransactionId, UserId, WalletId,
+};
 
 /// How a new token is named and displayed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,6 +56,17 @@ impl Transaction<'_> {
             (true, PostingKind::Refund, Some(Item::Payment(paid))) => Some(paid.transaction),
             _ => None,
         }
+    }
+
+    /// Returns the id of the next movement. Its fee comes after it.
+    pub(crate) fn next_payment_id(&self) -> PaymentId {
+        let posting = narrow(self.postings().len(), "the work budget bounds the postings");
+        PaymentId { transaction: self.id(), posting }
+    }
+
+    /// Returns whether this ledger has an action. That of a freeze is never retired.
+    pub(crate) fn has_action(&self, id: ActionId) -> bool {
+        self.auxiliary_record(Table::Actions, RowKey::item(id.0)).is_some()
     }
 
     /// Stages a new version of a user.

@@ -5,6 +5,7 @@
 //! change, so rolling back restores those and truncates the rest. Without a savepoint nothing is
 //! journalled. Work is the one thing that a rollback does not undo.
 
+use crate::state::outbox::Outgoing;
 use crate::state::rows::WalletSummary;
 use crate::transaction::money::balance::StateWrite;
 use crate::transaction::relations::RelationWrites;
@@ -193,6 +194,7 @@ struct SavedState {
     order_len: usize,
     fees_len: usize,
     postings_len: usize,
+    outgoing_len: usize,
     weight: usize,
     is_over_quota: bool,
     chain: Option<PendingId>,
@@ -215,6 +217,10 @@ pub(crate) struct WriteSet {
     pub(super) fees: Vec<(TokenId, Amount)>,
     /// The postings so far, in order of their numbers.
     pub(super) postings: Vec<Posting>,
+    /// The messages for other ledgers, apart from the credits that the postings imply.
+    pub(super) outgoing: Vec<Outgoing>,
+    /// The other ledgers that the transaction has named for wallets.
+    pub located: WriteMap<WalletId, ClientId>,
     /// The total weight of the writes so far.
     pub weight: usize,
     /// The head of the chain of this transaction's last reservation, which the next one may join.
@@ -258,6 +264,8 @@ impl WriteSet {
         self.order.clear();
         self.fees.clear();
         self.postings.clear();
+        self.outgoing.clear();
+        self.located.clear();
         self.weight = 0;
         self.chain = None;
         // The sets are almost always empty, and even clearing an empty tree takes time.
@@ -295,6 +303,7 @@ impl WriteSet {
             order: _,
             fees: _,
             postings: _,
+            outgoing: _,
             weight: _,
             chain: _,
             new_symbols: _,
@@ -302,6 +311,7 @@ impl WriteSet {
             is_over_quota: _,
             // Not effects:
             new_clients: _,
+            located: _,
             new_states: _,
             resolved_wallets: _,
             gas_work: _,
@@ -335,6 +345,7 @@ impl WriteSet {
             order_len: self.order.len(),
             fees_len: self.fees.len(),
             postings_len: self.postings.len(),
+            outgoing_len: self.outgoing.len(),
             weight: self.weight,
             is_over_quota: self.is_over_quota,
             chain: self.chain,
@@ -352,6 +363,7 @@ impl WriteSet {
         self.order.truncate(saved.order_len);
         self.fees.truncate(saved.fees_len);
         self.postings.truncate(saved.postings_len);
+        self.outgoing.truncate(saved.outgoing_len);
         self.weight = saved.weight;
         self.is_over_quota = saved.is_over_quota;
         self.chain = saved.chain;

@@ -3,7 +3,7 @@
 //! A block holds only the states after each transaction, so running balances are computed backwards
 //! from those. No earlier block is needed.
 
-use super::{Account, Item, Posting, Side, StateJournal};
+use super::{Account, Posting, Side, StateJournal};
 use crate::amount::{Amount, SignedAmount};
 use crate::block::Header;
 use crate::date::Date;
@@ -126,12 +126,7 @@ impl JournalLine {
     /// Returns the payment that the posting refunds, if it is a refund.
     #[must_use]
     pub fn refunded_payment(&self) -> Option<PaymentId> {
-        match self.posting.item {
-            Some(Item::Payment(payment)) if self.posting.kind == super::PostingKind::Refund => {
-                Some(payment)
-            }
-            _ => None,
-        }
+        self.posting.counts_against().filter(|_| self.posting.kind == super::PostingKind::Refund)
     }
 }
 

@@ -18,8 +18,8 @@ mod commitment;
 mod lines;
 
 pub use crate::posting::{
-    Account, AccountPair, AccruedPeriod, Item, NumberedPosting, Posting, PostingKind, Postings,
-    Side,
+    Account, AccountPair, AccruedPeriod, Arrival, Item, NumberedPosting, Posting, PostingKind,
+    Postings, Side,
 };
 pub use commitment::{PostingIndex, StateJournal, hash_all_journals, hash_journals};
 pub use lines::{Balances, JournalError, JournalLine, block_lines, entry_lines};
@@ -56,7 +56,7 @@ impl Posting {
 
 /// Returns all postings of a successful transaction: for each operation, the one that it implies
 /// and then its `stored` ones, which must be in order of operations. A transfer to another bank
-/// implies none, because its two legs are stored. A carried transaction has all its own.
+/// or ledger implies none, because its legs are stored. A carried transaction has all its own.
 #[must_use]
 pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
     if let Some(carried) = carried(operations) {
@@ -68,7 +68,7 @@ pub fn all_postings(operations: &[Operation], stored: &[Posting]) -> Postings {
         if let Operation::ValueDate { date } = operation {
             value_date = Some(*date);
         }
-        if !stored.peek().is_some_and(|it| it.operation == index && it.is_interbank()) {
+        if !stored.peek().is_some_and(|it| it.operation == index && it.has_two_legs()) {
             let implied = Posting::implied_by(index, operation);
             all.extend(implied.map(|it| Posting { value_date, ..it }));
         }

@@ -528,7 +528,7 @@ pub struct RefundRecord {
     pub payer: WalletId,
     /// The wallet that received the payment.
     pub payee: WalletId,
-    /// The amount of the payment, without its fee.
+    /// The amount of the payment, without its fee. It is zero if the payee's ledger returned it.
     #[serde(rename = "paid_minor")]
     pub paid: Amount,
     /// The sum of its refunds, without those that were reversed.
@@ -548,6 +548,31 @@ pub struct RefundRecord {
 }
 
 impl RefundRecord {
+    /// Returns the record of a payment between two wallets, of which nothing has gone back.
+    #[must_use]
+    pub fn new(
+        payment: PaymentId,
+        token: TokenId,
+        (payer, payee): (WalletId, WalletId),
+        paid: Amount,
+    ) -> Self {
+        let [refunded, reversed, seized, unrecovered] = [Amount::ZERO; 4];
+        let (links, claims) = (Links::default(), Vec::new());
+        Self {
+            payment,
+            links,
+            token,
+            payer,
+            payee,
+            paid,
+            refunded,
+            reversed,
+            seized,
+            unrecovered,
+            claims,
+        }
+    }
+
     /// Returns all that has gone back.
     #[must_use]
     pub fn returned(&self) -> Amount {

@@ -4,6 +4,7 @@ use super::{KeyVisibility, Record, Table};
 use crate::contract::Address;
 use crate::id::{BridgeId, IdFormat, TokenId, UserId, WalletId};
 use crate::outcome::ResultCode;
+use crate::protocol;
 
 /// The properties of a table that do not depend on a row.
 #[derive(Debug)]
@@ -163,6 +164,12 @@ impl Table {
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|table| table.name() == name)
+    }
+
+    /// Returns the first protocol version that has this table.
+    #[must_use]
+    pub fn protocol(self) -> u8 {
+        if self < Self::Origins { protocol::FIRST } else { protocol::SECOND }
     }
 
     /// Returns whether rows of this table can be retired.

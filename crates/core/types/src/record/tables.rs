@@ -17,6 +17,7 @@ use crate::books::{AccrualRecord, BooksRecord, CategoryRecord, ClassificationRec
 use crate::bridge::{BridgeRecord, BridgeTokenRecord, BridgeTransferRecord};
 use crate::carry::OriginRecord;
 use crate::contract::{EvmAccountRecord, EvmCodeRecord, EvmReceiptRecord, EvmStorageRecord};
+use crate::crossing::{ChannelPacketRecord, ChannelRecord, RouteRecord};
 use crate::hash::Hash;
 use crate::id::{
     ActionId, BundleId, ClaimId, ClientId, NettingId, PaymentRequestId, PendingId, ScheduleId,
@@ -810,6 +811,50 @@ tables! {
             key_visibility: KeyVisibility::Public,
             concerns: |_, _| false,
             is_also_shown_to: |_, _| true,
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// Channels to other ledgers, by token number and client id.
+        Channels = 50, "channels", Channel(ChannelRecord) {
+            key: [token, client],
+            key_form: KeyForm::Opaque,
+            plural: "channels", row_text: None,
+            unknown: UnknownRow::Code(ResultCode::NoChannel),
+            subjects: |it| { Token: [it.token], All: [()] },
+            subjects_can_change: false,
+            // On a quiet channel, the sums show each payment.
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
+            is_also_shown_to: |it, who| who.reads_zone(it.client),
+            retirement: Retirement::Never, is_finished: |_| false,
+        }
+
+        /// The packets of channels, by client id, token number and the number of the last message.
+        ChannelPackets = 51, "channel_packets", ChannelPacket(ChannelPacketRecord) {
+            key: [client, token, last],
+            key_form: KeyForm::Opaque,
+            plural: "packets of channels", row_text: None,
+            unknown: UnknownRow::Record,
+            subjects: |_| {},
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Zone,
+            concerns: |_, _| false,
+            is_also_shown_to: |it, who| who.reads_zone(it.client),
+            retirement: Retirement::Item,
+            is_finished: |it| it.messages.is_empty(),
+        }
+
+        /// The other ledgers of holds, schedules, payments and users, by a digest of those.
+        Routes = 52, "routes", Route(RouteRecord) {
+            key: [key],
+            key_form: KeyForm::Opaque,
+            plural: "routes", row_text: None,
+            unknown: UnknownRow::Record,
+            subjects: |_| {},
+            subjects_can_change: false,
+            key_visibility: KeyVisibility::Content,
+            concerns: |_, _| false,
+            is_also_shown_to: |_, _| false,
             retirement: Retirement::Never, is_finished: |_| false,
         }
     }

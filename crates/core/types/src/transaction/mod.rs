@@ -726,6 +726,51 @@ pub enum Operation {
         /// The step.
         step: Box<CarryStep>,
     },
+    /// Says on which other ledger a wallet is, so that later operations can pay it: transfers,
+    /// splits, issuances, holds, schedules and payments of requests. It has no effect for a wallet
+    /// of this ledger. If the other ledger does not have the wallet, the money comes back.
+    Locate {
+        /// The wallet.
+        wallet: WalletId,
+        /// This ledger's client of the other one.
+        ledger: ClientId,
+    },
+    /// Opens a token's channel to another ledger, or sets its limit and ends its halt
+    /// (`docs/guides/ledgers.md`). On the token's home ledger, the issuer signs. Elsewhere it is
+    /// signed like `register_zone`.
+    OpenChannel {
+        /// The token.
+        token: TokenId,
+        /// This ledger's client of the other one.
+        ledger: ClientId,
+        /// The largest payment, and the most by which payments from the other ledger may exceed
+        /// those to it in one UTC day. At most 2⁹⁰.
+        #[serde(rename = "daily_limit_minor")]
+        daily_limit: Amount,
+    },
+    /// Adds another ledger's token to this one, with a channel to that ledger, its home. The
+    /// token's policy and roles arrive on that channel. Signed like `register_zone`.
+    JoinToken {
+        /// This ledger's client of the home ledger.
+        ledger: ClientId,
+        /// The token's number there.
+        token: TokenId,
+        /// Its symbol here.
+        symbol: String,
+        /// Its name here.
+        name: String,
+        /// Its decimal places, which must be those that it has there.
+        decimals: u8,
+        /// The limit of the channel, as in `open_channel`.
+        #[serde(rename = "daily_limit_minor")]
+        daily_limit: Amount,
+    },
+    /// System operation: puts the block's messages for other ledgers into packets. It is the last
+    /// transaction of every block that has any.
+    SendPackets {
+        /// Height of the block, which gives each a unique transaction id.
+        height: u64,
+    },
 }
 
 crate::compiled_once!(Operation);

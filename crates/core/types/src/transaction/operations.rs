@@ -23,6 +23,7 @@ use crate::amount::Amount;
 use crate::books::{check_category, check_imported, check_time_zone};
 use crate::bridge::BridgeOperation;
 use crate::carry::CarryStep;
+use crate::crossing::check_daily_limit;
 use crate::field::{
     ValidationResult, check_each, check_payment, check_positive, check_reference, check_token,
 };
@@ -686,6 +687,39 @@ operations! {
         signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
         creates: None, keys: Keys::Other(step.key_count()), proofs: 0, volatile: [],
         cost: Cost::Rows(step.size()), has_dry_run: false,
+    }
+
+    // It decides where a payment goes, but a wrong ledger only sends the money back.
+    Self::Locate { .. } => {
+        checks: [],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Transfer, has_dry_run: true,
+    }
+
+    Self::OpenChannel { daily_limit, .. } => {
+        checks: [check_daily_limit(*daily_limit)],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
+    }
+
+    Self::JoinToken { symbol, name, decimals, daily_limit, .. } => {
+        checks: [check_token(symbol, name, *decimals), check_daily_limit(*daily_limit)],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
+    }
+
+    Self::SendPackets { .. } => {
+        checks: [SYSTEM_ONLY],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
     }
 }
 

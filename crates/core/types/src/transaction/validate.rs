@@ -34,9 +34,24 @@ impl TransactionBody {
     /// Returns the first protocol version that has everything in `operations`.
     #[must_use]
     pub fn version_for(operations: &[Operation]) -> u8 {
+        let is_new_condition = |condition: &Condition| matches!(condition, Condition::Unchanged { table, .. } if table.protocol() > protocol::FIRST);
         let is_new = |operation: &Operation| match operation {
             Operation::SetGuardians { grant, .. } => grant.holders.is_empty(),
-            Operation::Carry { .. } => true,
+            Operation::Carry { .. }
+            | Operation::Locate { .. }
+            | Operation::OpenChannel { .. }
+            | Operation::JoinToken { .. }
+            | Operation::SendPackets { .. } => true,
+            Operation::Require { condition } => is_new_condition(condition),
+            Operation::ProposeBundle { conditions, .. } => conditions.iter().any(is_new_condition),
+            Operation::Action { request, .. }
+                if let AdminAction::ClosePeriod { lines, .. } = &request.action =>
+            {
+                lines.iter().any(|line| line.account == "remote")
+            }
+            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+                evidence.iter().flat_map(ReversalEvidence::postings).any(|(_, it)| it.is_new())
+            }
             _ => false,
         };
         if operations.iter().any(is_new) { protocol::SECOND } else { protocol::FIRST }
@@ -88,6 +103,7 @@ impl TransactionBody {
         self.check_zone_evidence()?;
         self.check_envelope()?;
         self.check_crossing()?;
+        self.check_channels()?;
         self.check_label_targets()?;
         self.check_dated()?;
         // Each proof may require the header of a different block.
@@ -190,6 +206,21 @@ impl TransactionBody {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Verifies that channels are opened in transactions of their own. The rules of a token can then
+    /// rely on those that it had before the transaction.
+    fn check_channels(&self) -> Result<(), RefusalError> {
+        let opens = |it: &Operation| {
+            matches!(it, Operation::OpenChannel { .. } | Operation::JoinToken { .. })
+        };
+        let is_permitted = |it: &Operation| {
+            opens(it) || matches!(it, Operation::Parties { .. } | Operation::RegisterZone { .. })
+        };
+        if self.operations.iter().any(opens) && !self.operations.iter().all(is_permitted) {
+            return Err(RefusalError::new(Refusal::InvalidChannel, "operations"));
+        }
+        Ok(())
     }
 
     /// Verifies that a send or a relay stands alone, and that other operations on bridges are

@@ -36,7 +36,7 @@ use kanjo_store::disk::Disk;
 use kanjo_store::log::{BlockLog, LogOptions, LogReader, OpenError, ReadError};
 use kanjo_store::state::TemporaryStore;
 use kanjo_types::block::{HEADER_VERSION, Header};
-use kanjo_types::invariant::guaranteed;
+use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::membership::Membership;
 use kanjo_types::protocol::{self, UnsupportedProtocol};
 use kanjo_types::stored::{Block, Entry, decode_block};
@@ -46,6 +46,7 @@ use kanjo_types::{ChainId, Genesis, Hash, fast_path};
 use serde::Serialize;
 use signatures::{ValidSignatures, check_signatures, check_signatures_parallel};
 use std::path::{Path, PathBuf};
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -748,9 +749,12 @@ impl Auditor {
         let header = &block.header;
         let context = BlockContext { height: header.height, time_ms: header.time_ms };
         self.ledger.state_mut().begin_block(context);
-        let due = self.check_system_transactions(context, &block.entries)?;
+        let timers = self.ledger.run_timers(context);
+        check_system_transactions(&timers, &block.entries)?;
+        let mut rest = block.entries.get(timers.len()..).unwrap_or_default();
+        let sends = rest.last().is_some_and(|it| is_system(it) && notice_of(&it.raw).is_none());
+        let sent = sends.then(|| rest.split_off_last()).flatten();
         // Membership notices are checked one by one, because they have no author signature.
-        let rest = block.entries.get(due..).unwrap_or_default();
         for group in rest.chunk_by(|a, b| !is_system(a) && !is_system(b)) {
             for chunk in group.chunks(CHUNK_LEN) {
                 match chunk {
@@ -758,6 +762,12 @@ impl Auditor {
                     _ => self.execute_chunk(context, chunk)?,
                 }
             }
+        }
+        let position = narrow(timers.len() + rest.len(), "a header counts transactions in 32 bits");
+        match (self.ledger.send_packets(context, position), sent) {
+            (Some(due), _) => check_system_transactions(&[due], sent.map_or(&[], slice::from_ref))?,
+            (None, Some(entry)) => self.check_notice(context, entry)?,
+            (None, None) => {}
         }
         let effects = self.ledger.state_mut().end_block();
         let roots = roots_of(block);
@@ -780,30 +790,6 @@ impl Auditor {
         let wanted = verified.required_header_heights().into_iter();
         let known = |height| Some((height, self.history.header_hash(height)?));
         wanted.filter_map(known).collect()
-    }
-
-    /// Checks that the block starts with the system transactions due at its time, and returns their
-    /// number.
-    fn check_system_transactions(
-        &mut self,
-        context: BlockContext,
-        entries: &[Entry],
-    ) -> Result<usize, Finding> {
-        let due = self.ledger.run_timers(context);
-        let mut found = entries.iter();
-        for expected in &due {
-            let check = |found: Option<&Entry>| {
-                let Some(found) = found else {
-                    let id = expected.record.id;
-                    return Err(finding_for("system transaction", format!("{id} is missing")));
-                };
-                compare("system transaction id", &found.record.id, &expected.record.id)?;
-                compare("system transaction", &found.raw, &expected.raw)?;
-                compare_entries(found, expected)
-            };
-            check(found.next()).map_err(|finding| with_position(expected, finding))?;
-        }
-        Ok(due.len())
     }
 
     /// Re-executes a membership notice and compares the result.
@@ -842,6 +828,24 @@ impl Auditor {
 }
 
 /// Returns whether the ledger itself is the author.
+/// Checks that `entries` start with the system transactions that were `due` there.
+fn check_system_transactions(due: &[Entry], entries: &[Entry]) -> Result<(), Finding> {
+    let mut found = entries.iter();
+    for expected in due {
+        let check = |found: Option<&Entry>| {
+            let Some(found) = found else {
+                let id = expected.record.id;
+                return Err(finding_for("system transaction", format!("{id} is missing")));
+            };
+            compare("system transaction id", &found.record.id, &expected.record.id)?;
+            compare("system transaction", &found.raw, &expected.raw)?;
+            compare_entries(found, expected)
+        };
+        check(found.next()).map_err(|finding| with_position(expected, finding))?;
+    }
+    Ok(())
+}
+
 fn is_system(entry: &Entry) -> bool {
     entry.raw.get(AUTHOR_RANGE) == Some(&LEDGER.0)
 }

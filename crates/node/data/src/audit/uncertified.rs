@@ -78,11 +78,12 @@ impl Auditor {
         let mut entries = self.ledger.run_timers(context);
         let position = narrow(entries.len(), "the timers of a block are bounded");
         entries.push(self.ledger.apply_notice(context, position, notice, Vec::new())?);
+        entries.extend(self.ledger.send_packets(context, position + 1));
         let (effects, roots) = (self.ledger.state_mut().end_block(), roots(&entries));
         self.trees.update(&effects.leaves);
         let membership = self.membership().clone();
         let header = Header {
-            transactions: position + 1,
+            transactions: narrow(entries.len(), "the timers of a block are bounded"),
             transactions_root: roots.transactions,
             receipts_root: roots.receipts,
             state_root: self.trees.root(),

@@ -119,7 +119,7 @@ pub fn add_index_entries<'a>(
             index_items.extend(index_keys::reference_entry(reference, record.position, operation));
         };
         if has_failed || rows.iter().any(|row| row.state().is_some()) {
-            let legs = entry.stored_postings.iter().filter(|it| it.is_interbank());
+            let legs = entry.stored_postings.iter().filter(|it| it.has_two_legs());
             let crossed: BTreeSet<_> = legs.map(|it| it.operation).collect();
             for (index, operation) in (0..).zip(operations(&entry.raw)) {
                 terms.add_operation(&operation, has_failed);

@@ -39,9 +39,9 @@ impl TermList {
 
     fn add_posting(&mut self, posting: &Posting) {
         self.add_payment(posting.from.party(), posting.to.party(), &posting.reference);
-        match posting.item {
-            Some(Item::Payment(payment)) => self.add(Term::Original(payment.transaction)),
-            Some(item) if row_of_item(item).is_some() => self.add(Term::Item(item)),
+        match (posting.counts_against(), posting.item) {
+            (Some(payment), _) => self.add(Term::Original(payment.transaction)),
+            (_, Some(item)) if row_of_item(item).is_some() => self.add(Term::Item(item)),
             _ => {}
         }
     }

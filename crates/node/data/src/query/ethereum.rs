@@ -93,7 +93,9 @@ fn logs_of(
     let holder = |account| match account {
         Account::Balance(wallet) => address_of(wallet),
         Account::Issuance | Account::Interbank { .. } => Address::ZERO,
-        Account::Reserved(_) | Account::Netting(_) | Account::Clearing => Address::LEDGER,
+        Account::Reserved(_) | Account::Netting(_) | Account::Clearing | Account::Remote { .. } => {
+            Address::LEDGER
+        }
     };
     let postings = guaranteed(entry.postings().ok(), "a block that was read has valid entries");
     // A facade logs the movements in its own token, so not the issuance by the payee's bank.

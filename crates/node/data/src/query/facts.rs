@@ -215,6 +215,8 @@ fn payment(id: Option<PaymentId>, posting: &Posting) -> Option<Box<EventPayment>
         to: posting.to.party()?,
         payer_token: posting.from.other_token(),
         payee_token: posting.to.other_token(),
+        payer_ledger: posting.from.ledger(),
+        payee_ledger: posting.to.ledger(),
         value_date: posting.value_date,
         amount: posting.amount,
         reference: Some(posting.reference.clone()),
@@ -231,6 +233,8 @@ fn movement(posting: &Posting) -> Box<EventMovement> {
         to: posting.to.party(),
         payer_token: posting.from.other_token(),
         payee_token: posting.to.other_token(),
+        payer_ledger: posting.from.ledger(),
+        payee_ledger: posting.to.ledger(),
         value_date: posting.value_date,
         amount: posting.amount,
         reference: posting.reference.clone(),
@@ -265,6 +269,8 @@ fn refunded_payment(record: &RefundRecord, refund: &Posting) -> Box<EventPayment
         to: record.payee,
         payer_token: tokens.into_iter().flatten().find(|it| *it != record.token),
         payee_token: None,
+        payer_ledger: refund.to.ledger(),
+        payee_ledger: refund.from.ledger(),
         value_date: None,
         amount: record.paid,
         reference: None,
@@ -278,6 +284,9 @@ fn type_of(posting: &Posting, body: &TransactionBody) -> EventType {
     let is_hold = matches!(posting.item, Some(Item::Pending(_)));
     let cause = body.operations.get(posting.operation as usize);
     match posting.kind {
+        // The ledger on which the money arrives reports what it is.
+        _ if posting.to.ledger().is_some() => EventType::FundsSent,
+        PostingKind::Return => EventType::FundsReturned,
         PostingKind::Payment
         | PostingKind::Capture
         | PostingKind::Schedule
@@ -405,8 +414,8 @@ impl<'a> FactList<'a> {
                 (self.item(Table::PendingPayments, RowKey::item(id.0)), None)
             }
             Some(Item::Schedule(id)) => (self.item(Table::Schedules, RowKey::item(id.0)), None),
-            Some(Item::Payment(id)) if kind == EventType::PaymentRefunded => {
-                (None, self.refunds_of(id))
+            _ if posting.kind == PostingKind::Refund => {
+                (None, posting.counts_against().and_then(|id| self.refunds_of(id)))
             }
             _ => (None, None),
         };
@@ -428,7 +437,9 @@ impl<'a> FactList<'a> {
             {
                 self.add_hold(EventType::HoldDecreased, row, record)
             }
-            (_, Some(row @ Record::Pending(record))) if kind != EventType::FeeCharged => {
+            (_, Some(row @ Record::Pending(record)))
+                if !matches!(kind, EventType::FeeCharged | EventType::FundsSent) =>
+            {
                 self.add_hold(kind, row, record)
             }
             _ => {
@@ -440,7 +451,7 @@ impl<'a> FactList<'a> {
             }
         };
         fact.concerns(parties_of(posting)).follows(number, posting).postings = numbers;
-        let cause = match row.filter(|_| kind == EventType::PaymentSucceeded) {
+        let cause = match row.filter(|_| posting.kind.is_payment()) {
             Some(row @ Record::Pending(it)) => self.add_hold(EventType::HoldCaptured, row, it),
             Some(row @ Record::Schedule(it)) => self.add_schedule(EventType::SchedulePaid, row, it),
             _ => return,

@@ -7,8 +7,8 @@ use crate::query::rows::LedgerRows;
 use crate::query::transactions::TransactionReader;
 use kanjo_api::history::VersionLink;
 use kanjo_api::payments::{
-    HoldView, Movement, MovementView, PaymentStatus, PaymentStep, PaymentStepKind, Returns,
-    RowVersion, StoredTransaction, item_label, row_versions,
+    Delivery, HoldView, Movement, MovementView, PaymentStatus, PaymentStep, PaymentStepKind,
+    Returns, RowVersion, StoredTransaction, item_label, row_versions,
 };
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
@@ -146,7 +146,13 @@ impl TransactionReader<'_> {
 /// Describes a hold without what only its first transaction and its versions say.
 fn hold_view(hold: PendingRecord, token: &TokenRecord, captures: &[MovementDraft]) -> HoldView {
     let total = |part: fn(&MovementView) -> Amount| sum(captures.iter().map(|it| part(&it.view)));
+    let delivery = |it: &MovementDraft| match it.view.status {
+        PaymentStatus::Pending => Delivery::Pending,
+        PaymentStatus::Returned => Delivery::Returned,
+        _ => Delivery::Credited,
+    };
     let returns = Returns {
+        delivery: captures.iter().map(delivery).max().unwrap_or_default(),
         refunded: total(|it| it.refunded),
         reversed: total(|it| it.reversed),
         unrecovered: total(|it| it.unrecovered),

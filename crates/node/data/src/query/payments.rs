@@ -9,13 +9,14 @@ use crate::query::transactions::TransactionReader;
 use kanjo_api::history::VersionLink;
 use kanjo_api::journal::PaymentView;
 use kanjo_api::payments::{
-    Movement, MovementView, PaymentStepKind, ReturnRow, Returns, StoredTransaction,
+    Delivery, Movement, MovementView, PaymentStatus, PaymentStepKind, ReturnRow, Returns,
+    StoredTransaction,
 };
 use kanjo_ledger::state::table::Row as _;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::stored::{Location, Row};
-use kanjo_types::{PaymentId, Record, Table};
+use kanjo_types::{PaymentId, Record, ResultCode, Table};
 use std::sync::Arc;
 
 /// A movement without its label and timeline.
@@ -94,6 +95,18 @@ impl TransactionReader<'_> {
         Ok(None)
     }
 
+    /// Returns what is known of a movement of which nothing has gone back.
+    fn unreturned(&self, movement: Movement<'_>) -> Returns {
+        let Some(key) = movement.channel() else { return Returns::default() };
+        // No transaction that reads it as it was then can know of its arrival.
+        if self.until.is_some() {
+            return Returns { delivery: Delivery::Pending, ..Returns::default() };
+        }
+        let ledger = self.reader.ledger.read();
+        let channel = ledger.auxiliary(Table::Channels).get(&key).map(|row| &row.record);
+        Returns::none(channel, movement.transaction.at().height)
+    }
+
     /// Returns the draft of a movement of `transaction`, unless its token does not exist or it is
     /// not [genuine](Movement::is_genuine).
     pub fn draft(
@@ -105,8 +118,9 @@ impl TransactionReader<'_> {
         if transaction.failure.is_some() && !(has_token() && movement.is_genuine(self)) {
             return Ok(None);
         }
+        let unreturned = self.unreturned(movement);
         let (returns, at) = self.returns(movement.id())?.unzip();
-        let view = MovementView::new(movement, movement.kind(self)?, returns.unwrap_or_default());
+        let view = MovementView::new(movement, movement.kind(self)?, returns.unwrap_or(unreturned));
         let row = ReturnRow { payment: view.id, at };
         Ok(Some(MovementDraft { view, transaction: transaction.clone(), row }))
     }
@@ -132,6 +146,13 @@ impl TransactionReader<'_> {
         };
         view.timeline.push(transaction.step(kind, view.amount));
         view.timeline.extend(returned);
+        if let Some(at) = row.at.filter(|_| view.status == PaymentStatus::Returned) {
+            let returning = self.read(at)?;
+            let reason = returning.return_of(view.id);
+            let is_reason =
+                |code: &ResultCode| reason.is_some_and(|it| it.reference == code.code());
+            view.return_reason = ResultCode::ALL.iter().copied().find(is_reason);
+        }
         Ok(view)
     }
 

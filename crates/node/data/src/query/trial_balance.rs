@@ -129,6 +129,8 @@ impl TrialScan {
         if let Some(row) = reader.ledger.read().tokens().get(&token) {
             sums.add_supply(&row.record, row.location());
         }
+        let positions = reader.ledger.read().positions(token);
+        positions.into_iter().for_each(|(ledger, it, at)| sums.add_channel(ledger, it, at));
         scan(
             reader,
             |ledger| ledger.auxiliary(Table::Nettings),

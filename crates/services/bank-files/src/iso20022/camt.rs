@@ -137,7 +137,7 @@ fn transaction_code(entry: &JournalEntry) -> Markup {
         Side::Credit => ("RCDT", "ICDT", "MCOP"),
     };
     let (domain, family, sub_family) = match entry.kind {
-        PostingKind::Refund => ("PMNT", returned, "RRTN"),
+        PostingKind::Refund | PostingKind::Return => ("PMNT", returned, "RRTN"),
         PostingKind::Settlement => ("PMNT", transfer, "FICT"),
         PostingKind::Fee => ("ACMT", other, "CHRG"),
         PostingKind::Interest => ("ACMT", other, "INTR"),

@@ -170,9 +170,8 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
         FundsIssued | FundsRedeemed if funding.is_none() => "funds.moved".to_owned(),
         PaymentSucceeded | FundsIssued | FundsRedeemed => format!("{object}.succeeded"),
         PaymentDeclined | FundsDeclined => format!("{object}.declined"),
-        FundsSeized | FundsReversed | FundsMoved | InterestPaid | InterbankSettled | ClaimPaid => {
-            "funds.moved".to_owned()
-        }
+        FundsSeized | FundsReversed | FundsMoved | FundsSent | FundsReturned | InterestPaid
+        | InterbankSettled | ClaimPaid => "funds.moved".to_owned(),
         UserCreated => "customer.created".to_owned(),
         UserLabelled => "customer.updated".to_owned(),
         WalletClosed => "customer.closed".to_owned(),

@@ -271,7 +271,10 @@ impl RowReader {
         let (StoredTransaction { entry, body, postings, failure }, posting) =
             (transaction, movement.posting);
         let returns = self.record(Table::Refunds, RowKey::refund(movement.id()), env)?;
-        let returns = returns.map(|record| Returns::of(&record)).unwrap_or_default();
+        let channel = movement.channel().map(|key| self.record(Table::Channels, key, env));
+        let unreturned =
+            Returns::none(channel.transpose()?.flatten().as_deref(), entry.record.height);
+        let returns = returns.map_or(unreturned, |record| Returns::of(&record));
         let needs_label = self.is_read.iter().rev().take(LABEL_COLUMNS).any(|is_read| *is_read);
         let mut history = LogHistory::new(&self.scope, env, &mut self.origins);
         let (kind, label) = if *has_all_movements {

@@ -121,6 +121,11 @@ impl TrialScan<'_> {
                         sums.add_netting(netting, version.at());
                     }
                 }
+                Record::Channel(channel) => {
+                    if let Some(sums) = self.tokens.get_mut(&channel.token) {
+                        sums.add_channel(channel.client, channel.position(), version.at());
+                    }
+                }
                 _ => {}
             },
             Content::User(_) | Content::Wallet(_) => {}
@@ -162,7 +167,7 @@ fn rows(
         first_heights: BTreeMap::new(),
         tokens: BTreeMap::new(),
     };
-    for table in [Table::Tokens, Table::Nettings, Table::WalletStates] {
+    for table in [Table::Tokens, Table::Nettings, Table::Channels, Table::WalletStates] {
         let mut scan = KeyScan::new(table, vec![(RowKey::MIN, RowKey::MAX)], false, env);
         while let Some(rows) = scan.next_rows(scope, as_of, env)? {
             env.check_interrupt()?;

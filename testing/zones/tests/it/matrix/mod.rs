@@ -7,6 +7,7 @@
 
 mod banks;
 mod bridge;
+mod ledgers;
 mod netting;
 mod pairs;
 mod paths;
@@ -277,7 +278,8 @@ fn check_column(column: &str) {
         if cell == "at hold" && !was_applied {
             faults.push(format!("{name}: the hold in the row above does not apply the rule"));
         }
-        if cell == "–" {
+        // The rows of the movements that leave a ledger test what applies when they are sent.
+        if matches!(cell, "–" | "when sent") {
             continue;
         }
         let mut tried = 0;
@@ -381,7 +383,7 @@ fn a_reversal_undoes_the_movements_that_the_page_names() {
             let found = submit(&mut world.zones, side, &[GOVERNOR], reversal);
             let expected: &[&str] = match cell {
                 "yes" if !is_netted => &["ok"],
-                _ => &["not_reversible", "policy_forbids", "bad_evidence"],
+                _ => &["not_reversible", "policy_forbids", "bad_evidence", "other_ledger"],
             };
             if outcome != "ok" || !expected.contains(&found.as_str()) {
                 faults.push(format!("{name} ({way}): {outcome}, then {found}"));

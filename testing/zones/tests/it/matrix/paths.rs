@@ -1,7 +1,9 @@
 //! For each row of the table, the ways to make its movement. Ann pays Bob, and Cat is her agent or
 //! spender.
 
-use super::{AMOUNT, Movement, Outcome, Party, SHOP, World, banks, bridge, netting, submit};
+use super::{
+    AMOUNT, Movement, Outcome, Party, SHOP, World, banks, bridge, ledgers, netting, submit,
+};
 use crate::contracts::orderFromCall;
 use crate::economy::{
     Business, Economy, FEE, FUNDS, Financial, MAKER, Side, TICKET, YEN, action, import, interest,
@@ -44,12 +46,15 @@ pub fn of(movement: &str) -> Vec<Path> {
             also_across!(payment, split),
             vec![paid_request, |it| banks::across(it, |it| request_in(it, crate::economy::PLAIN))],
             banks::legs!(banks::transfer),
+            vec![ledgers::payment],
         ]
         .concat(),
         "Payment of a bundle" => also_across!(bundle),
-        "Scheduled payment" => [also_across!(scheduled), vec![queued]].concat(),
+        "Scheduled payment" => [also_across!(scheduled), vec![queued, ledgers::scheduled]].concat(),
         "Payment by a contract" => also_across!(facade_payment, allowance),
-        "Refund" => [vec![refunded as Path], banks::legs!(banks::refunded)].concat(),
+        "Refund" => {
+            [vec![refunded as Path, ledgers::refunded], banks::legs!(banks::refunded)].concat()
+        }
         "Refund of an order" => {
             [vec![refunded_order as Path, refunded_outside], banks::legs!(banks::refunded_order)]
                 .concat()
@@ -58,16 +63,17 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Interest on a debt" => vec![interest_on_debt],
         "Hold" => {
             let placed = also_across!(|world| signed(world, "ann", hold(world)), increase);
-            [placed, vec![banks::held_for_yen]].concat()
+            [placed, vec![banks::held_for_yen, ledgers::held]].concat()
         }
         "Increase of a hold within its tolerance" => {
             also_across!(|world| excess(world, &["cat"]), |world| excess(world, &["cat", "ann"]))
         }
         "Capture of a hold" => {
-            also_across!(|world| capture(world, None), |world| capture(world, Some(1)))
+            let here = also_across!(|world| capture(world, None), |world| capture(world, Some(1)));
+            [here, vec![ledgers::captured]].concat()
         }
         "Release of a hold" => vec![release, decrease, expiry],
-        "Issuance" => vec![issuance],
+        "Issuance" => vec![issuance, ledgers::issuance],
         "Redemption" => vec![redemption],
         "Redemption that completes an approved proposal" => vec![approved_redemption],
         "Imported entry" => vec![imported_credit, imported_debit, imported_both],
@@ -77,7 +83,7 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Prefunding of a bank's debt to another" => vec![banks::prefunding],
         "Settlement from prefunding" => vec![banks::draw],
         "Reversal" => [
-            vec![reversed as Path, partly_reversed, banks::reversed_order],
+            vec![reversed as Path, partly_reversed, banks::reversed_order, ledgers::reversed],
             banks::legs!(banks::reversed),
         ]
         .concat(),
@@ -101,6 +107,8 @@ pub fn of(movement: &str) -> Vec<Path> {
         "Delivery of an order's goods" => vec![goods_delivery],
         "Hold of an order's mirror money" => vec![mirror_hold, spender_mirror_hold],
         "Mirror money that follows a sync or a settled order" => vec![mirror_update],
+        "Arrival from another ledger" => vec![ledgers::arrival],
+        "Return from another ledger" => vec![ledgers::returned],
         _ => panic!("the movement \"{movement}\" has no path"),
     }
 }

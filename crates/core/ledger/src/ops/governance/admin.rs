@@ -79,6 +79,7 @@ pub(crate) fn check_references(tx: &Transaction<'_>, action: &AdminAction) -> Op
 /// proposed and again when it is executed.
 pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
     check_bridge_backing(tx, action)?;
+    check_ledger(tx, action)?;
     let policy_permits =
         |token: &TokenId| tx.policy(*token, tx.time_ms()).is_some_and(|it| permits(it, action));
     let is_permitted = match action {
@@ -121,6 +122,21 @@ pub(crate) fn check_permitted(tx: &Transaction<'_>, action: &AdminAction) -> Ope
     if is_permitted { Ok(()) } else { Err(ResultCode::PolicyForbids) }
 }
 
+/// Checks that an action on a whole token is made on its home ledger, which the others follow.
+fn check_ledger(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
+    match *action {
+        AdminAction::Issue { token, .. }
+        | AdminAction::SetPolicy { token, .. }
+        | AdminAction::SetRole { token, .. } => tx.check_at_home(token),
+        AdminAction::Unfreeze { token, target: FreezeTarget::Token, freeze }
+            if !tx.has_action(freeze) =>
+        {
+            tx.check_at_home(token)
+        }
+        _ => Ok(()),
+    }
+}
+
 fn check_policy(tx: &Transaction<'_>, token: TokenId, policy: &Policy) -> OperationResult {
     let rules = tx.token_record(token).and_then(|record| record.rules.as_deref());
     let rules = rules.ok_or(ResultCode::PolicyForbids)?;
@@ -149,7 +165,8 @@ pub(crate) fn execute_action(
             tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
         }
         AdminAction::Redeem { token, from, amount } => {
-            let accounts = AccountPair { from: Account::Balance(*from), to: Account::Issuance };
+            let accounts =
+                AccountPair { from: Account::Balance(*from), to: tx.issuance_of(*token) };
             let posting = Posting::new(PostingKind::Redeem, *token, accounts, *amount);
             let posting = posting.with_item(Item::Action(record.id));
             tx.move_money(Movement::new(MoveReason::ApprovedRedeem, posting)).map(drop)
@@ -289,6 +306,7 @@ pub(crate) fn replace_keys(
 ) -> OperationResult {
     let sponsor = tx.sponsor_of(&user).ok_or(ResultCode::UnknownUser)?;
     check_not_mirror_user(tx, user)?;
+    tx.check_not_followed(user)?;
     tx.stage_user(user, UserWrite { access: access.clone(), sponsor });
     touch_bindings_of(tx, user)
 }

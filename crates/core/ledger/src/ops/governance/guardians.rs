@@ -47,6 +47,7 @@ pub(crate) fn set_guardians(
     let user = tx.author();
     tx.check_holders(grant)?;
     check_not_mirror_user(tx, user)?;
+    tx.check_not_followed(user)?;
     if grant.holders.contains(&user) {
         return Err(ResultCode::NotPermitted);
     }

@@ -19,6 +19,7 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, Table};
+use kanjo_types::transaction::LEDGER;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Suspends or resumes a user, from the next transaction on.
@@ -41,6 +42,9 @@ pub(crate) fn set_suspended(
     if find_mirror(tx, user).is_some_and(|mirror| mirror.suspended) {
         return Err(ResultCode::MirrorUser);
     }
+    if tx.suspension(user).is_some_and(|it| it.suspended && it.operator == LEDGER) {
+        tx.check_not_followed(user)?;
+    }
     check_second_signer(tx, operator, user)?;
     tx.put(SuspensionRecord {
         user,
@@ -51,6 +55,27 @@ pub(crate) fn set_suspended(
         reason: reason.clone(),
     });
     touch_bindings_of(tx, user)
+}
+
+/// Suspends or resumes a user as another ledger has, unless an operator of this one has suspended
+/// it. `code` says which ledger that is.
+pub(crate) fn follow_suspension(
+    tx: &mut Transaction<'_>,
+    user: UserId,
+    suspended: bool,
+    code: &str,
+) {
+    let by = tx.suspension(user).filter(|it| it.suspended).map(|it| it.operator);
+    if by == (!suspended).then_some(LEDGER) {
+        tx.put(SuspensionRecord {
+            user,
+            links: Links::default(),
+            suspended,
+            since_ms: tx.time_ms(),
+            operator: LEDGER,
+            reason: Reason { code: code.to_owned(), reference: String::new() },
+        });
+    }
 }
 
 /// Checks that `operator` does not act alone against a user who holds a role in a token or is a

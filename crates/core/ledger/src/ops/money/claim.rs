@@ -8,12 +8,12 @@
 //! A claim's amount stays counted as gone back of its payment, unless the payment is reinstated.
 //! Cancelling a claim therefore never lets the creditor be paid a second time.
 
-use crate::ops::money::returns::{put_returns, recorded_returns};
+use crate::ops::money::returns::{origin_of, put_returns, recorded_returns};
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{ClaimRecord, RefundRecord};
@@ -79,8 +79,11 @@ pub(crate) fn settle_claim(tx: &mut Transaction<'_>, claim: ClaimId) -> Operatio
         return Err(ResultCode::NothingToPay);
     }
     record.paid.0 += paid.0;
+    let returns = record.payment.map(|payment| recorded_returns(tx, payment));
+    let ledger = returns.and_then(|it| origin_of(tx, &it)).map(|route| route.ledger);
     put_reduced(tx, record, paid, |returns| returns.unrecovered.0 -= paid.0);
-    let accounts = AccountPair::balances(debtor, creditor);
+    let accounts =
+        AccountPair { from: Account::Balance(debtor), to: Account::on(ledger, creditor) };
     let posting = Posting::new(PostingKind::Claim, token, accounts, paid);
     let posting = posting.with_item(Item::Claim(claim));
     tx.move_money(Movement::new(MoveReason::Reversal, posting)).map(drop)

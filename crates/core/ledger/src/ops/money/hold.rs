@@ -26,6 +26,7 @@ use crate::transaction::money::reason::MoveReason;
 use crate::transaction::money::{Delegate, FeeCharge, Movement, Part};
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::{OPERATION, ROW_SCANNED};
+use kanjo_types::crossing::RouteSubject;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{CHAIN_MAX, HOLD_CHANGES_MAX};
@@ -33,18 +34,23 @@ use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{Links, PendingRecord, PendingStatus};
 use kanjo_types::record::{RowKey, Table};
 use kanjo_types::transaction::Reserve;
-use kanjo_types::{Amount, PendingId, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, ClientId, PendingId, TokenId, UserId, WalletId};
 
 pub(crate) fn hold(tx: &mut Transaction<'_>, operation: &Reserve) -> OperationResult {
     let &Reserve { token, from, to, amount, expires_ms, agent, linked, ref reference, tolerance } =
         operation;
-    let payment = Payment::later(tx, token, from, to, amount)?;
+    let payment = Payment::later_on(tx, tx.located(to), token, from, to, amount)?;
     if agent.is_some_and(|agent| !tx.user_known(&agent)) {
         return Err(ResultCode::UnknownUser);
     }
     payment.check_signed(tx)?;
     tx.check_deadline(expires_ms)?;
     let id = PendingId::derive(tx.id(), tx.operation(), 0);
+    // The payee's owner cannot sign here, and its ledger may refuse the capture of a chain's part.
+    if payment.ledger.is_some() && (agent.is_none() || linked) {
+        return Err(ResultCode::OtherLedger);
+    }
+    payment.keep_route(tx, RouteSubject::Hold(id))?;
     let chain = if linked { join_chain(tx, id, expires_ms, tolerance)? } else { id };
     tx.writes.chain = Some(chain);
     let mut pending = PendingRecord {
@@ -88,7 +94,7 @@ fn set_aside(
     let accounts =
         AccountPair { from: Account::Balance(pending.from), to: Account::Reserved(pending.from) };
     let hold = movement(pending, reason, PostingKind::Hold, accounts, amount);
-    let fee = tx.move_money(Movement { beneficiary: Some(pending.to), part, ..hold })?.amount;
+    let fee = tx.move_money(Movement { part, ..for_payee(tx, pending, hold) })?.amount;
     pending.fee = pending.fee.checked_add(fee).ok_or(ResultCode::BalanceOverflow)?;
     // A release gives back only what the hold has added to today's total, not to an earlier day's.
     let earlier = if tx.is_today(pending.counted_ms) { pending.counted.0 } else { 0 };
@@ -114,6 +120,9 @@ fn join_chain(
         && head.members.len() + 1 < CHAIN_MAX;
     if !can_join {
         return Err(ResultCode::InvalidChain);
+    }
+    if payee_ledger(tx, &head).is_some() {
+        return Err(ResultCode::OtherLedger);
     }
     let chain = head.id;
     head.members.push(id);
@@ -153,7 +162,7 @@ pub(crate) fn extend_hold(
             to: Account::Reserved(pending.from),
         };
         let hold = movement(&pending, MoveReason::Hold, PostingKind::Hold, accounts, Amount::ZERO);
-        tx.require_movable(&Movement { beneficiary: Some(pending.to), ..hold })?;
+        tx.require_movable(&for_payee(tx, &pending, hold))?;
         keep_open(tx, PendingRecord { expires_ms, ..pending })?;
     }
     Ok(())
@@ -246,7 +255,8 @@ fn capture_one(
     if excess > pending.tolerance {
         return Err(ResultCode::ExceedsReserved);
     }
-    let payer = Payment::now(tx, token, from, to, amount)?.from_owner;
+    let ledger = payee_ledger(tx, &pending);
+    let payer = Payment::now_on(tx, ledger, token, from, to, amount)?.from_owner;
     if excess > Amount::ZERO {
         // An operator decides who gets disputed funds, but cannot add to them.
         if disputing(tx, std::slice::from_ref(&pending)).any(|payer| !tx.signed_by(&payer)) {
@@ -264,7 +274,7 @@ fn capture_one(
     if !stays_open {
         release_rest(tx, &mut pending, PostingKind::Release)?;
     }
-    let accounts = AccountPair { from: Account::Reserved(from), to: Account::Balance(to) };
+    let accounts = AccountPair { from: Account::Reserved(from), to: Account::on(ledger, to) };
     let capture = movement(&pending, MoveReason::Capture, PostingKind::Capture, accounts, amount);
     tx.move_money(Movement { held_fee, ..capture })?;
     if stays_open {
@@ -494,6 +504,17 @@ fn chain_of(tx: &Transaction<'_>, head: PendingId) -> Option<Vec<PendingRecord>>
 
 fn find_hold<'t>(tx: &'t Transaction<'_>, id: PendingId) -> Option<&'t PendingRecord> {
     tx.get(RowKey::item(id.0))
+}
+
+/// Returns the ledger of a hold's payee, unless it is this one.
+fn payee_ledger(tx: &Transaction<'_>, pending: &PendingRecord) -> Option<ClientId> {
+    tx.route_to(pending.to, RouteSubject::Hold(pending.id)).map(|route| route.ledger)
+}
+
+/// Makes the payee of a hold that of a movement which sets money aside for it.
+fn for_payee(tx: &Transaction<'_>, pending: &PendingRecord, hold: Movement) -> Movement {
+    let is_beneficiary_remote = payee_ledger(tx, pending).is_some();
+    Movement { beneficiary: Some(pending.to), is_beneficiary_remote, ..hold }
 }
 
 /// Returns a movement that a hold causes.

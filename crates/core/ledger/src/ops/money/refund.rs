@@ -4,7 +4,7 @@
 //! inclusion proof of the payment. A refund costs no fee and does not count towards the limits on
 //! the receiver's payments. It cannot evade either, because it returns only what was paid.
 
-use crate::ops::money::returns::{put_returns, returns_of};
+use crate::ops::money::returns::{keep_origin, put_returns, returns_of};
 use crate::ops::money::transfer::Payment;
 use crate::ops::zone::binding::home_of;
 use crate::transaction::money::Movement;
@@ -15,7 +15,7 @@ use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::{Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::transaction::Refund;
-use kanjo_types::{Amount, Header, PaymentId, codec};
+use kanjo_types::{Amount, Header, PaymentId, codec, protocol};
 
 /// Returns the height of the header with which the evidence for a refund starts.
 pub(crate) fn evidence_height(mut evidence: &[u8]) -> Option<u64> {
@@ -31,6 +31,11 @@ fn proven_payment(
 ) -> Result<Posting, ResultCode> {
     let evidence: PaymentEvidence =
         codec::from_bytes(evidence).map_err(|_| ResultCode::BadEvidence)?;
+    let postings = &evidence.version.journal.postings;
+    // A member that lacks protocol version 2 cannot decode these.
+    if !tx.follows(protocol::SECOND) && postings.iter().any(|it| it.posting.is_new()) {
+        return Err(ResultCode::BadEvidence);
+    }
     if evidence.version.journal.posting(id.posting).is_some_and(|it| !it.kind.is_payment()) {
         return Err(ResultCode::NotRefundable);
     }
@@ -45,9 +50,13 @@ fn proven_payment(
 
 pub(crate) fn refund_payment(tx: &mut Transaction<'_>, operation: &Refund) -> OperationResult {
     let &Refund { payment, token, from, to, amount, ref reference, ref evidence } = operation;
-    let refund = Payment::later(tx, token, from, to, amount)?;
+    // The payment says on which ledger its payer is, so until it is proven any channel will do.
+    let any_channel = tx.committed().channels_of(token).next().map(|it| it.client);
+    let refund = Payment::later_on(tx, any_channel, token, from, to, amount)?;
     refund.check_signed(tx)?;
     let paid = proven_payment(tx, payment, evidence, &refund)?;
+    let refund = Payment { ledger: paid.from.ledger(), ..refund };
+    keep_origin(tx, payment, &paid);
     let mut record = returns_of(tx, payment, &paid);
     if record.left() == Amount::ZERO && record.refunded < record.paid {
         return Err(ResultCode::AlreadyReversed);

@@ -9,13 +9,12 @@ use crate::ops::money::transfer::Payment;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
-use kanjo_types::invariant::narrow;
 use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{Links, PaymentRequestRecord, PaymentRequestStatus};
 use kanjo_types::transaction::{PayRequest, RequestPayment};
-use kanjo_types::{PaymentId, PaymentRequestId, WalletId};
+use kanjo_types::{Amount, PaymentId, PaymentRequestId, TokenId, WalletId};
 
 pub(crate) fn request_payment(
     tx: &mut Transaction<'_>,
@@ -44,23 +43,57 @@ pub(crate) fn request_payment(
 
 pub(crate) fn pay_request(tx: &mut Transaction<'_>, operation: &PayRequest) -> OperationResult {
     let &PayRequest { request, token, from, to, amount } = operation;
-    let record = find(tx, request)?;
-    let payment = Payment::later(tx, token, from, to, amount)?;
+    // The payee's ledger has the request, and sends the money back unless it can be paid.
+    let ledger = tx.located(to);
+    let record = ledger.is_none().then(|| find(tx, request)).transpose()?;
+    let payment = Payment::later_on(tx, ledger, token, from, to, amount)?;
     payment.check_signed(tx)?;
+    let posting = payment.posting(PostingKind::Payment).with_item(Item::Request(request));
+    let Some(record) = record else {
+        return tx.move_money(Movement::new(MoveReason::Transfer, posting)).map(drop);
+    };
+    check_payable(tx, &record, token, to, amount)?;
+    let id = tx.next_payment_id();
+    let movement = Movement::new(MoveReason::Transfer, posting.with_reference(&record.reference));
+    tx.move_money(Movement { payee_token: Some(record.token), ..movement })?;
+    mark_paid(tx, record, from, id);
+    Ok(())
+}
+
+fn check_payable(
+    tx: &Transaction<'_>,
+    record: &PaymentRequestRecord,
+    token: TokenId,
+    to: WalletId,
+    amount: Amount,
+) -> OperationResult {
     let is_at_par = token == record.token || tx.has_terms(token, record.token);
     if !is_at_par || (record.to, record.amount) != (to, amount) {
         return Err(ResultCode::PaymentRequestMismatch);
     }
-    check_open(tx, &record)?;
-    // The payment's posting is the next one, because its fee comes after it.
-    let number = narrow(tx.postings().len(), "the work budget bounds the postings");
-    let posting = payment.posting(PostingKind::Payment).with_reference(&record.reference);
-    let movement = Movement::new(MoveReason::Transfer, posting.with_item(Item::Request(request)));
-    tx.move_money(Movement { payee_token: Some(record.token), ..movement })?;
-    let (status, from) = (PaymentRequestStatus::Paid, Some(from));
-    let payment = Some(PaymentId { transaction: tx.id(), posting: number });
+    check_open(tx, record)
+}
+
+/// Returns a request that a payment with these terms can pay.
+pub(crate) fn open_request(
+    tx: &Transaction<'_>,
+    id: PaymentRequestId,
+    token: TokenId,
+    to: WalletId,
+    amount: Amount,
+) -> Result<PaymentRequestRecord, ResultCode> {
+    let record = find(tx, id)?;
+    check_payable(tx, &record, token, to, amount).map(|()| record)
+}
+
+pub(crate) fn mark_paid(
+    tx: &mut Transaction<'_>,
+    record: PaymentRequestRecord,
+    from: WalletId,
+    payment: PaymentId,
+) {
+    let (status, from, payment) = (PaymentRequestStatus::Paid, Some(from), Some(payment));
     tx.put(PaymentRequestRecord { status, from, payment, ..record });
-    Ok(())
 }
 
 pub(crate) fn cancel_request(tx: &mut Transaction<'_>, id: PaymentRequestId) -> OperationResult {

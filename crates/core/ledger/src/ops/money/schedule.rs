@@ -17,7 +17,8 @@ use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::journal::{AccountPair, Item, Posting, PostingKind};
+use kanjo_types::crossing::RouteSubject;
+use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::money::{
     CANCELLED_SCHEDULES_MAX, INTERVAL_MIN_MS, OnInsufficientFunds, Recurrence,
     SCHEDULE_FAILURES_MAX,
@@ -54,8 +55,13 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Schedule) ->
         on_insufficient_funds,
         reference,
     } = operation;
-    let payment = Payment::later(tx, *token, *from, *to, *amount)?;
+    let payment = Payment::later_on(tx, tx.located(*to), *token, *from, *to, *amount)?;
     payment.check_signed(tx)?;
+    // The queue settles payments against each other.
+    if payment.ledger.is_some() && matches!(on_insufficient_funds, OnInsufficientFunds::Wait { .. })
+    {
+        return Err(ResultCode::OtherLedger);
+    }
     tx.check_open(*token, &[*from])?;
     // Whoever could rule out that a payee is closed would know that it is frozen.
     if tx.may_have_freezes(*token) {
@@ -69,8 +75,10 @@ pub(crate) fn create_schedule(tx: &mut Transaction<'_>, operation: &Schedule) ->
     if ahead.is_none_or(|ahead| ahead == 0 || ahead > DURATION_MAX_MS) {
         return Err(ResultCode::InvalidTime);
     }
+    let id = ScheduleId::derive(tx.id(), tx.operation(), 0);
+    payment.keep_route(tx, RouteSubject::Schedule(id))?;
     tx.put(ScheduleRecord {
-        id: ScheduleId::derive(tx.id(), tx.operation(), 0),
+        id,
         links: Links::default(),
         payer: payment.from_owner,
         token: *token,
@@ -160,8 +168,11 @@ fn pay_scheduled(tx: &mut Transaction<'_>, record: &ScheduleRecord) -> Operation
     if is_revoked(tx, record) {
         return Err(ResultCode::AuthorityRevoked);
     }
-    Payment::now(tx, record.token, record.from, record.to, record.amount)?;
-    tx.move_money(scheduled_payment(record, PostingKind::Schedule))?;
+    let ledger = tx.route_to(record.to, RouteSubject::Schedule(record.id)).map(|it| it.ledger);
+    Payment::now_on(tx, ledger, record.token, record.from, record.to, record.amount)?;
+    let mut movement = scheduled_payment(record, PostingKind::Schedule);
+    movement.posting.to = Account::on(ledger, record.to);
+    tx.move_money(movement)?;
     tx.check_limits()
 }
 

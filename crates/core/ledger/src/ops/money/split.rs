@@ -1,4 +1,5 @@
-//! Splits: one payer pays several payees, all or nothing.
+//! Splits: one payer pays several payees, all or nothing. Only a part that another ledger refuses
+//! comes back alone.
 //!
 //! # Invariant
 //! A split evades no rule of a transfer. Each part pays its own fee, so that many payments do not
@@ -18,7 +19,8 @@ use kanjo_types::{Amount, TokenId, WalletId};
 pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationResult {
     let &Split { token, from, amount, ref parts, ref reference } = operation;
     for part in parts {
-        Payment::later(tx, token, from, part.to, Amount::ZERO)?.check_signed(tx)?;
+        let ledger = tx.located(part.to);
+        Payment::later_on(tx, ledger, token, from, part.to, Amount::ZERO)?.check_signed(tx)?;
     }
     let (total, spare) = match amount {
         Some(total) => (total, Amount::ZERO),
@@ -40,7 +42,7 @@ pub(crate) fn split(tx: &mut Transaction<'_>, operation: &Split) -> OperationRes
     let whole = Amount(total.0 + spare.0);
     for (number, &(part, charged)) in paid.iter().enumerate() {
         let amount = Amount(charged.0 + if gets_spare == Some(number) { spare.0 } else { 0 });
-        let payment = Payment::now(tx, token, from, part.to, amount)?;
+        let payment = Payment::now_on(tx, tx.located(part.to), token, from, part.to, amount)?;
         let posting = payment.posting(PostingKind::Split).with_reference(reference);
         let part = Some(Box::new(Part { whole, charged, charged_before: Amount::ZERO }));
         tx.move_money(Movement { part, ..Movement::new(MoveReason::Transfer, posting) })?;

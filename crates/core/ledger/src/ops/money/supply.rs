@@ -20,9 +20,12 @@ pub(crate) fn issue(
     amount: Amount,
 ) -> OperationResult {
     tx.token_record(token).ok_or(ResultCode::UnknownToken)?;
-    tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
+    let ledger = tx.located(to);
+    if ledger.is_none() {
+        tx.wallet_owner(to, token).ok_or(ResultCode::UnknownTargetWallet)?;
+    }
     tx.check_role(token, Role::Issuer)?;
-    let accounts = AccountPair { from: Account::Issuance, to: Account::Balance(to) };
+    let accounts = AccountPair { from: Account::Issuance, to: Account::on(ledger, to) };
     let posting = Posting::new(PostingKind::Issue, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::Issue, posting)).map(drop)
 }
@@ -39,7 +42,7 @@ pub(crate) fn redeem(
     if !tx.signed_by(&owner) {
         return Err(ResultCode::NotWalletOwner);
     }
-    let accounts = AccountPair { from: Account::Balance(from), to: Account::Issuance };
+    let accounts = AccountPair { from: Account::Balance(from), to: tx.issuance_of(token) };
     let posting = Posting::new(PostingKind::Redeem, token, accounts, amount);
     tx.move_money(Movement::new(MoveReason::Redeem, posting)).map(drop)
 }

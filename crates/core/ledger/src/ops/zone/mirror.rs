@@ -12,6 +12,7 @@
 use crate::ops::contract::address::wallet_at_address;
 use crate::ops::governance::membership::check_governors_or_operator;
 use crate::ops::governance::revocation::stage_revocation;
+use crate::ops::governance::suspension::follow_suspension;
 use crate::ops::zone::client::find_client;
 use crate::transaction::money::Movement;
 use crate::transaction::money::reason::MoveReason;
@@ -21,13 +22,10 @@ use crate::transaction::{OperationResult, Transaction};
 use crate::work::{CURVE_OPERATION, ROW_SCANNED};
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
-use kanjo_types::money::Reason;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::policy::Policy;
-use kanjo_types::quota::SuspensionRecord;
 use kanjo_types::record::auxiliary::Links;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey, Table, TokenRecord};
-use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::{
     MIRROR_TOKENS_MAX, MirrorBalance, MirrorRecord, MirrorTokenRecord, ZoneTotals, contract_user,
     mirror_user,
@@ -127,7 +125,7 @@ pub(super) fn receive_sync(
     // A contract is this ledger's own, so the financial zone has no say over its user.
     if contract.is_none() && mirror.balances.iter().all(|other| other.sequence < sequence) {
         follow_keys(tx, &mirror, sync)?;
-        follow_suspension(tx, user, sync.suspended);
+        follow_suspension(tx, user, sync.suspended, FINANCIAL_ZONE);
         mirror.suspended = sync.suspended;
         if std::mem::replace(&mut mirror.revocations, sync.revocations) != sync.revocations {
             stage_revocation(tx, user);
@@ -216,21 +214,6 @@ fn follow_keys(
         tx.stage_wallet(mirror.wallet, WalletWrite { owner: user, number: 0 });
     }
     Ok(())
-}
-
-/// Suspends or resumes a mirror user, unless an operator of this ledger has suspended it.
-fn follow_suspension(tx: &mut Transaction<'_>, user: UserId, suspended: bool) {
-    let by = tx.suspension(user).filter(|it| it.suspended).map(|it| it.operator);
-    if by == (!suspended).then_some(LEDGER) {
-        tx.put(SuspensionRecord {
-            user,
-            links: Links::default(),
-            suspended,
-            since_ms: tx.time_ms(),
-            operator: LEDGER,
-            reason: Reason { code: FINANCIAL_ZONE.to_owned(), reference: String::new() },
-        });
-    }
 }
 
 fn issue_mirror_money(

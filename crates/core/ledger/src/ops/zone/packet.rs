@@ -14,6 +14,7 @@
 //! - No row of a peer can make a relaying transaction fail. What is already handled or cannot be
 //!   recorded is skipped, and what exceeds the budget is left for the next transaction.
 
+use crate::ops::crossing::receive::receive_channels;
 use crate::ops::zone::application::{on_finish, on_receive};
 use crate::ops::zone::client::{active_client, change_client, find_client, follow_peer};
 use crate::transaction::cost::WEIGHT_MAX;
@@ -165,12 +166,18 @@ pub(crate) fn relay_packets(
     if !follow_peer(tx, id, &evidence)? {
         return Ok(());
     }
-    let (counterparty, proof) = (find_client(tx, id)?.counterparty, &evidence.proof);
+    let (client, proof) = (find_client(tx, id)?.clone(), &evidence.proof);
+    let (mut ranges, time_ms) = (proof.ranges.iter().peekable(), proof.at.header.time_ms);
     tx.on_behalf_of(LEDGER, |tx| {
-        for range in &proof.ranges {
-            let slots = slots_of(range, counterparty).ok_or(ResultCode::WrongZone)?;
+        while let Some(range) = ranges.next() {
+            if range.table == Table::Channels {
+                let packets = ranges.next_if(|next| next.table == Table::ChannelPackets);
+                receive_channels(tx, &client, (range, packets), time_ms)?;
+                continue;
+            }
+            let slots = slots_of(range, client.counterparty).ok_or(ResultCode::WrongZone)?;
             if range.table == Table::ZoneReceipts {
-                finish_packets(tx, id, range, slots, proof.at.header.time_ms)?;
+                finish_packets(tx, id, range, slots, time_ms)?;
                 continue;
             }
             for row in &range.rows {
@@ -183,7 +190,7 @@ pub(crate) fn relay_packets(
     })
 }
 
-fn can_relay_more(tx: &Transaction<'_>) -> bool {
+pub(crate) fn can_relay_more(tx: &Transaction<'_>) -> bool {
     tx.work().spent() < RELAY_WORK_MAX && tx.writes.weight < RELAY_WEIGHT_MAX
 }
 

@@ -224,9 +224,9 @@ impl Transaction<'_> {
             Account::Issuance | Account::Interbank { .. } => {
                 self.stage_token(token).map(drop).ok_or(ResultCode::UnknownToken)
             }
-            // The rules of netting and reversal keep these. The supply check of each block fails if
-            // they get one wrong.
-            Account::Netting(_) | Account::Clearing => Ok(()),
+            // The rules of netting, reversal and channels keep these. The supply check of each
+            // block fails if they get one wrong.
+            Account::Netting(_) | Account::Clearing | Account::Remote { .. } => Ok(()),
         }
     }
 
@@ -252,7 +252,8 @@ impl Transaction<'_> {
             Account::Issuance
             | Account::Interbank { .. }
             | Account::Netting(_)
-            | Account::Clearing => Ok(()),
+            | Account::Clearing
+            | Account::Remote { .. } => Ok(()),
         }
     }
 
@@ -294,9 +295,37 @@ impl Transaction<'_> {
         let record = self.token_record(token).ok_or(ResultCode::UnknownToken)?;
         // With overdrafts, wallets can hold more than was issued.
         let supply = record.issued.checked_sub(record.redeemed).ok_or(ResultCode::NothingIssued)?;
-        let is_above = |cap| supply.checked_add(self.total_credit(token)).is_none_or(|it| it > cap);
-        if is_capped && cap.is_some_and(is_above) {
-            return Err(ResultCode::SupplyCap);
+        let Some(cap) = cap.filter(|_| is_capped) else { return Ok(()) };
+        // Only the home ledger knows how much of the cap is left.
+        self.check_at_home(token)?;
+        let credit = [self.total_credit(token), self.credit_elsewhere(token)];
+        match credit.into_iter().try_fold(supply, Amount::checked_add) {
+            Some(total) if total <= cap => Ok(()),
+            _ => Err(ResultCode::SupplyCap),
+        }
+    }
+
+    /// Gives a token the issuer and the policies that it has on its home ledger. It keeps its own
+    /// credit outstanding and, unless `is_first`, its charter.
+    pub(crate) fn replace_rules(
+        &mut self,
+        token: TokenId,
+        issuer: UserId,
+        mut rules: Option<Box<TokenRules>>,
+        is_first: bool,
+    ) -> OperationResult {
+        let record = self.token_record(token).ok_or(ResultCode::UnknownToken)?;
+        let charters = [&record.rules, &rules].map(|it| it.as_ref().map(|it| &it.charter));
+        if !is_first && charters[0] != charters[1] {
+            return Err(ResultCode::AgainstCharter);
+        }
+        if let Some(rules) = &mut rules {
+            let own = record.rules.as_ref().map(|it| (it.credit, it.credit_peak));
+            (rules.credit, rules.credit_peak) = own.unwrap_or_default();
+        }
+        if (record.issuer, &record.rules) != (issuer, &rules) {
+            let record = guaranteed(self.stage_token(token), "the token exists");
+            (record.issuer, record.rules) = (issuer, rules);
         }
         Ok(())
     }
@@ -334,6 +363,11 @@ impl Transaction<'_> {
         let day = day_of(self.time_ms());
         let extra = &mut self.stage_state(wallet, token).extra;
         (extra.day, extra.paid_today) = (day, paid);
+    }
+
+    /// Returns the current day of the daily limits.
+    pub(crate) fn day(&self) -> u32 {
+        day_of(self.time_ms())
     }
 
     /// Returns whether `time_ms` is in the current day of the daily limits.

@@ -15,6 +15,7 @@ mod carried;
 mod checks;
 mod contracts;
 pub(crate) mod credit;
+pub(crate) mod crossing;
 mod disclosure;
 pub(crate) mod dry_run;
 pub(crate) mod interbank;
@@ -69,6 +70,8 @@ pub(crate) struct Movement {
     pub posting: Posting,
     /// For a hold, the wallet that is to be paid later. It counts as the payee.
     pub beneficiary: Option<WalletId>,
+    /// Whether that wallet is on another ledger, whose rules apply to it when it is paid.
+    pub is_beneficiary_remote: bool,
     /// The agent or spender who moves the payer's money.
     pub delegate: Option<Delegate>,
     /// For a contract's payment, the sender of the transaction's call.
@@ -111,6 +114,7 @@ impl Movement {
             reason,
             posting,
             beneficiary: None,
+            is_beneficiary_remote: false,
             delegate: None,
             caller: None,
             homes: None,
@@ -148,7 +152,12 @@ impl Movement {
 
     /// Returns the wallets of the payer and the payee.
     fn parties(&self) -> [Option<WalletId>; 2] {
-        [self.posting.from.wallet(), self.beneficiary.or(self.posting.to.wallet())]
+        [self.posting.from.wallet(), self.payee()]
+    }
+
+    /// Returns the payee, if it is a wallet on this ledger.
+    fn payee(&self) -> Option<WalletId> {
+        self.beneficiary.or(self.posting.to.wallet()).filter(|_| !self.is_beneficiary_remote)
     }
 
     /// Returns the payer, if it is a wallet and `rule` applies.
@@ -160,7 +169,7 @@ impl Movement {
     /// Returns the payee, if it is a wallet at this bank and `rule` applies.
     fn payee_under(&self, rule: Rule) -> Option<Actor> {
         let applies = rule.applies() && self.payee_token.is_none_or(|it| it == self.posting.token);
-        let wallet = self.beneficiary.or(self.posting.to.wallet()).filter(|_| applies)?;
+        let wallet = self.payee().filter(|_| applies)?;
         Some(Actor { wallet, home: self.homes.map_or(wallet, |(_, home)| home) })
     }
 }
@@ -198,6 +207,7 @@ impl Transaction<'_> {
     fn move_under(&mut self, movement: Movement, rules: Rules) -> Result<FeeCharge, ResultCode> {
         let Posting { token, from, to, amount, .. } = movement.posting;
         movement.assert_well_formed();
+        self.check_ledgers(&movement)?;
         self.check_suspension(&movement, rules)?;
         if let Some(date) = self.value_date {
             self.check_value_date(&movement.posting, date)?;
@@ -405,7 +415,13 @@ impl Transaction<'_> {
     fn is_treasury_transfer(&self, movement: &Movement, fee: &Fee) -> bool {
         let Some(treasury) = fee.treasury else { return false };
         let Posting { kind, item, from, to, .. } = movement.posting;
-        let (Account::Balance(from), Account::Balance(to)) = (from, to) else { return false };
+        let (
+            Account::Balance(from),
+            Account::Balance(to) | Account::Remote { wallet: Some(to), .. },
+        ) = (from, to)
+        else {
+            return false;
+        };
         (movement.reason, kind, item) == (MoveReason::Transfer, PostingKind::Payment, None)
             && [from, to].contains(&treasury)
             && self.owner_of(treasury) == Some(self.author())

@@ -29,13 +29,15 @@ pub(super) enum Rule {
     Kept,
     /// Of the payee's bank: the money goes back to the bank from which the payment came.
     Back,
+    /// It was applied to the payer on its own ledger.
+    Sent,
 }
 
 impl Rule {
     /// Returns whether [`move_money`](crate::transaction::Transaction::move_money) checks it.
     pub(super) fn applies(self) -> bool {
         match self {
-            Self::Yes | Self::Both | Self::Kept => true,
+            Self::Yes | Self::Both | Self::Kept | Self::Sent => true,
             Self::No
             | Self::Na
             | Self::Sign
@@ -178,9 +180,28 @@ reasons! {
     MirrorHold:        Na   Yes  Na   No   Na   Na   Yes  Na   Na   Na   Na   Na   Na;
     /// Mirror money that follows a sync or a settled order
     MirrorUpdate:      Na   No   Na   Open Na   Na   Na   Na   Na   Na   Na   Na   Na;
+    /// Arrival from another ledger, of a payment, a refund or an issuance
+    Arrival:           Na   Sent Sent Yes  Sent Yes  Sent Yes  Sent Sent Sent Sent Yes;
+    /// Return from another ledger, of a payment that it has refused, and of the fee
+    Return:            Na   No   No   Open No   No   Na   No   No   No   No   No   No;
 }
 
 impl MoveReason {
+    /// Returns whether the payee can be on another ledger.
+    pub(super) fn can_cross(self) -> bool {
+        matches!(
+            self,
+            Self::Transfer
+                | Self::Schedule
+                | Self::Refund
+                | Self::Capture
+                | Self::Issue
+                | Self::Redeem
+                | Self::ApprovedRedeem
+                | Self::Reversal
+        )
+    }
+
     pub(super) fn rules(self) -> Rules {
         let row = self.row();
         Rules {
@@ -218,6 +239,7 @@ mod tests {
             Rule::Sum => "sum",
             Rule::Kept => "if spendable",
             Rule::Back => "as paid",
+            Rule::Sent => "when sent",
         }
     }
 

@@ -19,7 +19,9 @@ use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Item, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::auxiliary::{ClaimRecord, Links};
-use kanjo_types::{ActionId, Amount, ClaimId, Date, PaymentId, SignedAmount, TokenId, WalletId};
+use kanjo_types::{
+    ActionId, Amount, ClaimId, ClientId, Date, PaymentId, SignedAmount, TokenId, WalletId,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The terms under which an action takes money back.
@@ -125,6 +127,24 @@ impl NetPositions {
     }
 }
 
+/// Returns the ledger of each payer that is not on this one. Positions are kept by wallet, so an id
+/// that a dishonest ledger has borrowed from a wallet elsewhere fails the reversal.
+fn remote_payers(
+    tx: &Transaction<'_>,
+    payments: &[Payment<'_>],
+) -> Result<BTreeMap<WalletId, ClientId>, ResultCode> {
+    let mut ledgers = BTreeMap::new();
+    for payment in payments {
+        if let Some(ledger) = payment.posting.from.ledger()
+            && (*ledgers.entry(payment.payer).or_insert(ledger) != ledger
+                || tx.owner_of(payment.payer).is_some())
+        {
+            return Err(ResultCode::NotReversible);
+        }
+    }
+    Ok(ledgers)
+}
+
 /// Adds the claims for `amount` of a series, whose first step `debtor` owes.
 fn add_claims(claims: &mut Vec<Debt>, series: &[Debt], debtor: WalletId, amount: Amount) {
     for (index, step) in series.iter().enumerate() {
@@ -139,14 +159,18 @@ fn add_claims(claims: &mut Vec<Debt>, series: &[Debt], debtor: WalletId, amount:
 
 impl Clawback<'_> {
     /// Settles the net positions of `payments`, with one entry for each pair of wallets. A
-    /// shortfall becomes claims for the newest payments if `may_claim`, and else fails the action.
+    /// shortfall becomes claims for the newest payments if its wallet `may_owe`, and else fails.
     pub(super) fn collect(
         &self,
         tx: &mut Transaction<'_>,
         net: NetPositions,
         payments: &[Payment<'_>],
-        may_claim: bool,
+        may_owe: &dyn Fn(WalletId) -> bool,
     ) -> OperationResult {
+        let ledgers = remote_payers(tx, payments)?;
+        let pay = |tx: &mut Transaction<'_>, debt: Debt| {
+            self.pay(tx, debt, ledgers.get(&debt.creditor).copied())
+        };
         let debts = net.into_debts(payments)?;
         let entry = |it: &Debt| (it.debtor, it.creditor, it.payment.is_some(), it.period);
         let mut claims = Vec::new();
@@ -156,11 +180,11 @@ impl Clawback<'_> {
             // A home wallet that gets money back, as when a charge is reversed, would pay itself.
             let share = self.home_share(tx, total.debtor, amount)?;
             if let Some((home, missing)) = share.filter(|(home, _)| *home != total.creditor) {
-                self.pay(tx, Debt { amount: Amount(amount.0 - missing.0), ..total })?;
+                pay(tx, Debt { amount: Amount(amount.0 - missing.0), ..total })?;
                 (total.debtor, total.amount) = (home, missing);
             }
-            let mut missing = total.amount.0 - self.pay(tx, total)?.0;
-            if missing > 0 && !may_claim {
+            let mut missing = total.amount.0 - pay(tx, total)?.0;
+            if missing > 0 && !may_owe(total.debtor) {
                 return Err(ResultCode::FundsMoved);
             }
             for NetDebt { debt, series } in debts.iter().rev() {
@@ -177,10 +201,16 @@ impl Clawback<'_> {
     }
 
     /// Pays as much of a debt as can be taken, and returns that. Between strangers the money passes
-    /// through clearing, so that they are not shown to each other as counterparties.
-    fn pay(&self, tx: &mut Transaction<'_>, debt: Debt) -> Result<Amount, ResultCode> {
+    /// through clearing, so that they are not shown to each other as counterparties. The creditor
+    /// may be on another `ledger`.
+    fn pay(
+        &self,
+        tx: &mut Transaction<'_>,
+        debt: Debt,
+        ledger: Option<ClientId>,
+    ) -> Result<Amount, ResultCode> {
         let amount = self.make_available(tx, debt.debtor, debt.amount)?;
-        let (from, to) = (Account::Balance(debt.debtor), Account::Balance(debt.creditor));
+        let (from, to) = (Account::Balance(debt.debtor), Account::on(ledger, debt.creditor));
         let path: &[Account] =
             if debt.payment.is_some() { &[from, to] } else { &[from, Account::Clearing, to] };
         for &[from, to] in path.array_windows().filter(|_| amount > Amount::ZERO) {

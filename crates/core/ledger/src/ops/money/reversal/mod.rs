@@ -9,13 +9,19 @@
 //! gives to a, without touching b. A trail is a list of later postings that join this sum, each for
 //! the part that passed the money on.
 //!
+//! A payment between ledgers is reversed on its payee's, so that no ledger takes money from
+//! another's customers. If a trail leaves the ledger, its payer owes a claim instead. That holds
+//! the money when the reversal on the other ledger has sent it back.
+//!
 //! # Invariant
 //! No wallet returns more than the named postings paid to it, less what has gone back of them.
 
 use crate::ops::money::booking::free_interest_days;
 use crate::ops::money::claim::{cancel_claim, cancel_claims, open_claim};
 use crate::ops::money::hold::recoverable_funds;
-use crate::ops::money::returns::{put_returns, recorded_returns, recount, returns_of};
+use crate::ops::money::returns::{
+    keep_origin, put_returns, recorded_returns, recount, report_reversed_refund, returns_of,
+};
 use crate::ops::money::reversal::clawback::{Clawback, NetPositions};
 use crate::state::table::Row as _;
 use crate::transaction::{OperationResult, Transaction};
@@ -27,7 +33,7 @@ use kanjo_types::policy::ClawbackPolicy;
 use kanjo_types::record::auxiliary::{Links, RefundRecord, ReversalMove, ReversalRecord};
 use kanjo_types::record::{RowKey, TransactionRecord};
 use kanjo_types::{Amount, Date, Hash, PaymentId, TokenId, WalletId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A proven posting that an action names.
 #[derive(Clone, Copy)]
@@ -67,6 +73,8 @@ impl Payment<'_> {
         if self.amount == Amount::ZERO {
             return Ok(());
         }
+        keep_origin(tx, self.id, self.posting);
+        report_reversed_refund(tx, self.posting, self.amount);
         let mut record = self.returns(tx);
         sum_of(&mut record).0 += self.amount.0;
         // A refund or seizure can be reversed in turn, and the interest would then stand twice.
@@ -77,11 +85,11 @@ impl Payment<'_> {
         recount(tx, self.posting, |count| count.checked_sub(self.amount))
     }
 
-    /// Checks that the money is not dated back to before it was paid. The books of another bank
-    /// take no date from this one's accountant.
+    /// Checks that the money is not dated back to before it was paid. The books of another bank or
+    /// ledger take no date from this one's accountant.
     fn check_date(&self, tx: &Transaction<'_>, value_date: Option<Date>) -> OperationResult {
         let Some(date) = value_date else { return Ok(()) };
-        if self.posting.is_interbank() {
+        if self.posting.has_two_legs() {
             return Err(ResultCode::NotReversible);
         }
         let booked = Date::at(self.transaction.time_ms, &tx.books(self.posting.token)?.zone());
@@ -143,6 +151,16 @@ impl<'e> ProvenPostings<'e> {
         payments.sort_by_key(Payment::position);
         Ok(payments)
     }
+
+    /// Returns the payer of a payment or refund that has left for another ledger.
+    fn sender_of(&self, token: TokenId, id: PaymentId) -> Option<WalletId> {
+        let (_, posting) = self.0.get(&id)?;
+        let is_paid = posting.kind.is_payment() || posting.kind == PostingKind::Refund;
+        posting
+            .from
+            .wallet()
+            .filter(|_| is_paid && posting.token == token && posting.to.ledger().is_some())
+    }
 }
 
 /// Reverses `payments`. `trail` lists the payments that passed their money on.
@@ -156,7 +174,10 @@ pub(crate) fn reverse(
     let policy = tx.policy(clawback.token, tx.time_ms());
     let rule = policy.and_then(|policy| policy.reversal).ok_or(ResultCode::PolicyForbids)?;
     let mut payments = proven.payments(tx, clawback, payments)?;
-    let mut trail = proven.payments(tx, clawback, trail)?;
+    let sender = |part: &PaymentPart| proven.sender_of(clawback.token, part.payment);
+    let senders: BTreeSet<_> = trail.iter().filter_map(sender).collect();
+    let trail: Vec<_> = trail.iter().filter(|it| sender(it).is_none()).copied().collect();
+    let mut trail = proven.payments(tx, clawback, &trail)?;
     // Newest first: a reversed refund adds to what is left of its payment, and the periods of
     // interest are freed from the end.
     for payment in payments.iter_mut().rev() {
@@ -178,7 +199,8 @@ pub(crate) fn reverse(
     local.extend(&trail);
     payments.append(&mut trail);
     link_to_action(tx, clawback, &mut payments, true)?;
-    clawback.collect(tx, net, &local, rule.clawback == ClawbackPolicy::Claim)?;
+    let may_owe = |wallet| rule.clawback == ClawbackPolicy::Claim || senders.contains(&wallet);
+    clawback.collect(tx, net, &local, &may_owe)?;
     interbank.iter().try_for_each(|it| clawback.return_to_other_bank(tx, it))
 }
 
@@ -194,7 +216,7 @@ fn follow(
     let mut earlier = originals.iter().peekable();
     let mut received = NetPositions::default();
     for step in trail {
-        if step.posting.is_interbank() {
+        if step.posting.has_two_legs() {
             return Err(ResultCode::NotReversible);
         }
         while let Some(original) = earlier.next_if(|it| it.position() < step.position()) {
@@ -272,7 +294,7 @@ pub(crate) fn reinstate(
         }
         // The days of wholly reversed interest may have been paid again.
         let is_freed = payment.posting.kind == PostingKind::Interest && record.left().0 == 0;
-        if is_freed || payment.posting.is_interbank() {
+        if is_freed || payment.posting.has_two_legs() {
             return Err(ResultCode::NotReversible);
         }
         cancel_claims(tx, &record, payment.amount)?;
@@ -291,7 +313,7 @@ pub(crate) fn reinstate(
     link_to_action(tx, clawback, &mut payments, false)?;
     let mut net = NetPositions::default();
     repayments.iter().try_for_each(|it| net.add(it))?;
-    clawback.collect(tx, net, &repayments, false)
+    clawback.collect(tx, net, &repayments, &|_| false)
 }
 
 /// Counts a seizure against the loss that it makes good, and returns the item of its posting. That
@@ -319,7 +341,7 @@ pub(crate) fn make_good(
         }
         Loss::Payment(id) => {
             let mut payment = proven.payment(token, id.into())?;
-            if payment.posting.is_interbank() {
+            if payment.posting.has_two_legs() {
                 return Err(ResultCode::NotReversible);
             }
             check_payee(payment.payer)?;
