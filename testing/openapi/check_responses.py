@@ -92,6 +92,9 @@ for user in get("/v1/users")["users"]:
 for movement in get("/v1/movements")["movements"]:
     get("/v1/movements/{id}", id=movement["id"])
     get("/v1/transaction-movements", at=f"{movement['height']}-0")
+    get("/v1/debits", ids=movement["id"])
+    get("/v1/credits", ids=movement["id"])
+get("/v1/channels")
 for row in get("/v1/records/{table}", table="schedules", of="GBP")["records"]:
     get("/v1/schedules", ids=row["record"]["id"])
 for hold in get("/v1/holds")["holds"]:

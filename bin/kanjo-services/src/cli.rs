@@ -5,6 +5,7 @@
 use crate::bank::BankCommand;
 use crate::bridge::BridgeCommand;
 use crate::events::EventsArgs;
+use crate::ledgers::LedgersCommand;
 use crate::netting::NettingCommand;
 use crate::relay::RelayArgs;
 use crate::terminal::TerminalCommand;
@@ -29,6 +30,9 @@ pub enum Command {
     Events(EventsArgs),
     /// Run an IBC relayer, which carries packets between two zones.
     Relay(RelayArgs),
+    /// Spread tokens over several ledgers, to carry more payments.
+    #[command(subcommand)]
+    Ledgers(LedgersCommand),
     /// Run a Wallets Manager: key custody, and payments as plain REST.
     #[command(subcommand)]
     WalletsManager(WalletsManagerCommand),

@@ -9,6 +9,7 @@
 //! | `bank`, `events`, `relay`, `bridge`, `wallets_manager` | one service each |
 //! | `netting`, `terminal` | netting arrangements, and a bank's terminal |
 //! | `zone` | the check of a business zone's mirrors |
+//! | `ledgers` | several ledgers that share tokens |
 //! | `cli` | the command tree |
 //!
 //! # Invariants
@@ -19,6 +20,7 @@ mod bank;
 mod bridge;
 mod cli;
 mod events;
+mod ledgers;
 mod netting;
 mod relay;
 mod terminal;
@@ -46,6 +48,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
     match command {
         Command::Events(args) => events::events(ctx, &args),
         Command::Relay(args) => relay::relay(ctx, &args),
+        Command::Ledgers(command) => ledgers::ledgers(ctx, &command),
         Command::WalletsManager(command) => wallets_manager::wallets_manager(ctx, &command),
         Command::Bank(command) => bank::bank(ctx, &command),
         Command::Bridge(command) => bridge::bridge(ctx, &command),

@@ -69,7 +69,7 @@ enum RelayCommand {
 }
 
 /// Converts the error that prevents a relayer from starting to the error of a command.
-fn start_error(error: StartError) -> CliError {
+pub(crate) fn start_error(error: StartError) -> CliError {
     let new = |code, hint| CliError::new(code, &error).hint(hint);
     match error {
         StartError::Node(error) => error.into(),
@@ -182,7 +182,7 @@ fn run(ctx: &Context, args: &RelayArgs, user: &str) -> CliResult {
 /// A row of the status: its title, and its value for one direction.
 type Row = (&'static str, fn(&DirectionStatus) -> String);
 
-const ROWS: [Row; 12] = [
+const ROWS: [Row; 13] = [
     ("", |it| format!("{} → {}", it.from, it.to)),
     ("height", |it| grouped(it.height)),
     ("verified height", |it| grouped(it.client_height)),
@@ -191,6 +191,7 @@ const ROWS: [Row; 12] = [
     ("packets in flight", |it| grouped(it.in_flight)),
     ("oldest, seconds", |it| grouped(it.oldest_ms / 1_000)),
     ("syncs due", |it| grouped(it.syncs_due)),
+    ("messages waiting", |it| grouped(it.messages_waiting)),
     ("packets relayed", |it| grouped(it.packets)),
     ("acknowledged", |it| grouped(it.acknowledgements)),
     ("timed out", |it| grouped(it.timeouts)),

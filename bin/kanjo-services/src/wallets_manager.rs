@@ -192,6 +192,14 @@ fn keyring_error(error: KeyringError) -> CliError {
     }
 }
 
+pub(crate) fn start_error(error: StartError) -> CliError {
+    match error {
+        StartError::Files(error) => error.into(),
+        StartError::Node(error) => error.into(),
+        StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
+    }
+}
+
 fn bind(args: &ServeArgs) -> CliResult<TcpListener> {
     let address = args.listen;
     let near = args.or_next_port.then(|| bind_near(address.port())).flatten();
@@ -225,11 +233,7 @@ fn serve(ctx: &Context, args: &ServeArgs) -> CliResult {
     }
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     let config = Config { keyring, client, policy, access, limits };
-    let server = Server::start(config, bind(args)?).map_err(|error| match error {
-        StartError::Files(error) => error.into(),
-        StartError::Node(error) => error.into(),
-        StartError::Locked(_) | StartError::Io(_) => CliError::new("start", error),
-    })?;
+    let server = Server::start(config, bind(args)?).map_err(start_error)?;
     let api = server.url();
     let user = server.user();
     if ctx.json {

@@ -40,7 +40,7 @@ pub struct CheckArgs {
 }
 
 /// Converts the error that prevents a check to the error of a command.
-fn check_error(error: CheckError) -> CliError {
+pub(crate) fn check_error(error: CheckError) -> CliError {
     let message = error.to_string();
     match error {
         CheckError::Node { source, .. } if source.code() == Some("behind") => {

@@ -106,6 +106,8 @@ pub enum Command {
     Events(ExternalArgs),
     /// Run an IBC relayer, which carries packets between two zones.
     Relay(ExternalArgs),
+    /// Spread tokens over several ledgers, to carry more payments.
+    Ledgers(ExternalArgs),
     /// Run a Wallets Manager: key custody, and payments as plain REST.
     WalletsManager(ExternalArgs),
     /// Link a bank's deposits to a token: issue, redeem, pay, reconcile.

@@ -110,6 +110,7 @@ fn run(ctx: &Context, command: Command) -> CliResult {
         Command::Archive(args) => archive::archive(ctx, &args),
         Command::Events(_)
         | Command::Relay(_)
+        | Command::Ledgers(_)
         | Command::WalletsManager(_)
         | Command::Bank(_)
         | Command::Bridge(_)

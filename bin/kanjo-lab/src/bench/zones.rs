@@ -191,9 +191,7 @@ impl Bench {
         let outcome = load::run(&options, requests.as_slice(), &backpressure)?;
         drain(&self.business, self.client, 0)?;
         let rate = per_second(outcome.payments, start.elapsed());
-        outcome
-            .first_failure
-            .map_or(Ok(rate), |failure| Err(failed(format!("an order failed: {failure}"))))
+        outcome.require_success().map(|()| rate)
     }
 
     /// Checks that the zone wallets hold what the orders must leave, so that none was returned.

@@ -111,6 +111,7 @@ fn the_ledgers_benchmark_gives_each_member_a_group_and_loads_every_ledger() {
     let json = run("--ledgers 2 --seconds 1 --control-group .");
     let quotas = column(&json[0]["ledgers"], "quota_percent");
     assert!(quotas[1][0].is_u64() && quotas[2].is_null(), "{json:#}");
+    assert_eq!(column(&json, "crosses"), serde_json::json!([false, true]));
     let member = |ledger| {
         let path = dir.path().join(format!("kanjo-bench-{ledger}-0/cgroup.procs"));
         std::fs::read_to_string(path).expect("a process was added")

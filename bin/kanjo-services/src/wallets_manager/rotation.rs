@@ -157,6 +157,8 @@ fn rotation_error(error: RotationError) -> CliError {
         RotationError::Proof(error) => untrusted(error),
         RotationError::Sharing(_) => CliError::new("settings_not_shared", error),
         RotationError::Locked(_) => CliError::new("locked", error),
+        RotationError::Connection(error) => super::start_error(error),
+        RotationError::NotFollowed(_) => CliError::new("not_followed", error),
         RotationError::Build(_) | RotationError::Custody(_) | RotationError::KeyUnavailable(_) => {
             CliError::new("signing_unavailable", error)
         }

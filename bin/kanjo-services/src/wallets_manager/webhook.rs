@@ -1,6 +1,6 @@
 //! `kanjo wallets-manager webhook`: the endpoints to which a Wallets Manager delivers its events.
 
-use super::DataArg;
+use super::{DataArg, start_error};
 use crate::events::{DeliveryArgs, Start, parse_start, relay_error};
 use clap::Args;
 use kanjo_api::events::EventId;
@@ -11,8 +11,10 @@ use kanjo_cli_kit::output::text::{Align, Table, bold, dim};
 use kanjo_cli_kit::say;
 use kanjo_events::Cursor;
 use kanjo_wallets::directory::Directory;
+use kanjo_wallets::ledgers::present_ends;
 use kanjo_wallets::webhooks::{Webhook, WebhookError, WebhookSettings};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Options of `kanjo wallets-manager webhook`.
@@ -78,17 +80,20 @@ fn save(
     url: &str,
     args: &WebhookArgs,
 ) -> CliResult {
-    let after = match (webhook.exists(), args.after) {
+    let (after, starts) = match (webhook.exists(), args.after) {
         (true, Some(_)) => {
             return Err(CliError::usage("--after applies only to a new webhook")
                 .hint("to start elsewhere, remove it and add it again"));
         }
-        (true, None) => webhook.settings().map_err(webhook_error)?.after,
-        (false, Some(Start(Some(after)))) => after,
+        (true, None) => {
+            webhook.settings().map(|it| (it.after, it.starts)).map_err(webhook_error)?
+        }
+        (false, Some(Start(Some(after)))) => (after, BTreeMap::new()),
         (false, Some(Start(None)) | None) => {
             let chain = directory.genesis()?.chain_id();
             let status = ctx.client()?.bound_to(chain).status()?;
-            EventId::end_of_block(status.height).in_timeline(status.timeline)
+            let end = EventId::end_of_block(status.height).in_timeline(status.timeline);
+            (end, present_ends(directory).map_err(start_error)?)
         }
     };
     let mut endpoint = args.delivery.endpoint(url);
@@ -98,7 +103,7 @@ fn save(
         *path = std::path::absolute(&path).map_err(|error| CliError::file(path, error))?;
     }
     let (types, delivery) = (args.types.clone(), args.delivery.webhook_options());
-    let settings = WebhookSettings { endpoint, types, after, delivery };
+    let settings = WebhookSettings { endpoint, types, after, starts, delivery };
     let secrets = webhook.save(directory, &settings).map_err(webhook_error)?;
     let (name, secret) = (webhook.name(), secrets.newest());
     let json = json!({
@@ -128,7 +133,9 @@ pub(super) fn set_default(
         webhook.settings().map_err(webhook_error)?
     } else {
         let status = &session.status;
-        WebhookSettings::new(url, EventId::end_of_block(status.height).in_timeline(status.timeline))
+        let end = EventId::end_of_block(status.height).in_timeline(status.timeline);
+        let starts = present_ends(directory).map_err(start_error)?;
+        WebhookSettings { starts, ..WebhookSettings::new(url, end) }
     };
     url.clone_into(&mut settings.endpoint.url);
     webhook.save(directory, &settings).map_err(|error| {

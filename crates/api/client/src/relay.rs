@@ -3,9 +3,11 @@
 use crate::client::Client;
 use crate::error::ClientError;
 use crate::transport::Limits;
+use kanjo_api::channels::{CROSSINGS_MAX, ChannelList};
+use kanjo_api::payments::{MovementPage, MovementView};
 use kanjo_api::relay::{Backlog, Channels, SlotRuns, SlotVersions};
 use kanjo_proof::evidence::PacketEvidence;
-use kanjo_types::{ClientId, TokenId};
+use kanjo_types::{ClientId, PaymentId, TokenId};
 use std::sync::Arc;
 
 /// The rows that evidence shows.
@@ -72,6 +74,44 @@ impl Client {
             self.transport.get_borsh(&format!("/v1/relay/{client}/channels{query}"))?;
         self.transport.note_height(channels.height);
         Ok(channels)
+    }
+
+    /// Fetches this ledger's sides of all its channels. With `after`, the node waits up to a second
+    /// for a change above that height.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn channels(&self, after: Option<u64>) -> Result<ChannelList, ClientError> {
+        let query = after.map_or_else(String::new, |after| format!("?after={after}"));
+        let list: ChannelList = self.transport.get_json(&format!("/v1/channels{query}"))?;
+        self.transport.note_height(list.height);
+        Ok(list)
+    }
+
+    /// Fetches those of the movements with these ids that have left for another ledger.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn debits(&self, ids: &[PaymentId]) -> Result<Vec<MovementView>, ClientError> {
+        self.crossings("debits", ids)
+    }
+
+    /// Fetches the credits of those of another ledger's debits that have arrived.
+    ///
+    /// # Errors
+    /// Any [`ClientError`].
+    pub fn credits(&self, ids: &[PaymentId]) -> Result<Vec<MovementView>, ClientError> {
+        self.crossings("credits", ids)
+    }
+
+    fn crossings(&self, side: &str, ids: &[PaymentId]) -> Result<Vec<MovementView>, ClientError> {
+        let mut found = Vec::new();
+        for ids in ids.chunks(CROSSINGS_MAX) {
+            let ids = Vec::from_iter(ids.iter().map(PaymentId::to_string)).join(",");
+            let page: MovementPage = self.transport.get_json(&format!("/v1/{side}?ids={ids}"))?;
+            found.extend(page.movements);
+        }
+        Ok(found)
     }
 
     /// Fetches evidence about the slots of `client` at the newest header, for a peer whose own

@@ -152,7 +152,7 @@ pub enum Term<'a> {
     Order(OrderId),
     /// A posting stems from this hold, payment request, bundle or schedule.
     Item(Item),
-    /// A payment of this transaction is refunded or reversed.
+    /// A payment of this transaction is refunded or reversed, or arrives from another ledger.
     Original(TransactionId),
     /// A posting that was made [may have](MovementKind::candidates) this kind, and debits or
     /// credits this wallet, or any. Only blocks of protocol version 2 or later are sure to have it.

@@ -210,6 +210,10 @@ pub struct JournalEntry {
     /// The payment that the posting refunds.
     #[schema(value_type = Option<schema::PaymentId>)]
     pub refunded_payment: Option<PaymentId>,
+    /// For money from another ledger, the id of its debit there.
+    #[schema(value_type = Option<schema::PaymentId>)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<PaymentId>,
     /// The operation's label, completed by that of the hold, bundle or payment from which the
     /// posting stems, as far as the client may read them. Proofs do not cover it.
     pub label: Option<PaymentLabel>,
@@ -267,6 +271,7 @@ impl JournalEntry {
             item: line.posting.item.map(|item| item.to_string()),
             payment_id: line.payment(),
             refunded_payment: line.refunded_payment(),
+            origin: line.posting.arrival().map(|it| it.origin),
             label: None,
             label_unavailable: false,
             is_booked: is_booked(&line.posting),

@@ -12,6 +12,7 @@
 pub mod access;
 pub mod accounts;
 pub mod books;
+pub mod channels;
 pub mod cluster;
 pub mod dry_run;
 pub mod events;

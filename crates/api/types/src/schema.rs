@@ -41,6 +41,7 @@ pub struct Binary(pub Vec<u8>);
 
 /// Implements the schema of a type whose JSON form is a string: its description, its pattern and an
 /// example.
+#[macro_export]
 macro_rules! text_schema {
     ($name:ident, $description:literal, $pattern:literal, $example:literal) => {
         impl utoipa::PartialSchema for $name {
@@ -57,4 +58,4 @@ macro_rules! text_schema {
         impl utoipa::ToSchema for $name {}
     };
 }
-pub(crate) use text_schema;
+pub use crate::text_schema;

@@ -5,6 +5,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `attributes`, `ethereum`, `lookup`, `listing` | personal data, JSON-RPC, external ids, lists |
+//! | `zone_client` | other ledgers by name |
 //! | `inspect` | status, blocks, proofs and statements |
 //! | `accounts` | keys, users and wallets |
 //! | `money` | tokens, payments and transactions |
@@ -28,3 +29,4 @@ mod listing;
 mod lookup;
 pub mod money;
 pub mod zone;
+mod zone_client;

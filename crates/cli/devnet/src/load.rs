@@ -55,6 +55,12 @@ impl PreparedRequest {
     }
 }
 
+impl From<PreparedRequest> for Request<'_> {
+    fn from(PreparedRequest { bytes, transactions, payments }: PreparedRequest) -> Self {
+        Self { bytes: bytes.into(), transactions, payments }
+    }
+}
+
 impl Source for [PreparedRequest] {
     fn request(&self, position: usize) -> CliResult<Option<Request<'_>>> {
         Ok(self.get(position).map(|ready| Request {
@@ -81,6 +87,12 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Fails if a transaction was refused or has failed.
+    pub fn require_success(&self) -> CliResult {
+        let failed = |failure| Err(CliError::new("bench", format!("an order failed: {failure}")));
+        self.first_failure.as_ref().map_or(Ok(()), failed)
+    }
+
     /// Returns the latency at `quantile` (0 to 1), in microseconds.
     pub fn latency_at(&self, quantile: f64) -> u64 {
         self.latency_us.value_at_quantile(quantile)

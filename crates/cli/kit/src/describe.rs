@@ -498,6 +498,13 @@ pub fn operation_text(operation: &Operation, labels: &Labels<'_>) -> String {
             labels.zone(*ledger),
             daily_limit.to_decimal(*decimals)
         ),
+        Operation::ShareUser { token, user } => {
+            format!(
+                "let {} sign on every ledger that has {}",
+                labels.user(*user),
+                labels.symbol(*token)
+            )
+        }
         Operation::SendPackets { height } => {
             format!("send the messages of block {height} to other ledgers")
         }

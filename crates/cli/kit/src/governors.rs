@@ -1,10 +1,14 @@
-//! Signing as a ledger's governors: who they are, and the options that select among them.
+//! Who governs a ledger: its governors, the options that select among them, and its members.
 
 use crate::context::{Context, Session};
 use crate::error::{CliError, CliResult};
+use crate::proven::untrusted;
 use crate::submit::{ApprovalRule, SendOutcome, SignArgs, pick_signers, send_cosigned};
+use crate::trust::{link_to, proof_error};
 use clap::Args;
-use kanjo_types::{Operation, UserId};
+use kanjo_proof::evidence::Succession;
+use kanjo_proof::{ProofFile, TrustPolicy, TrustedHeader};
+use kanjo_types::{Genesis, Membership, Operation, UserId};
 
 /// Options that select the governors who sign.
 #[derive(Debug, Args)]
@@ -66,4 +70,22 @@ pub fn governors(session: &Session) -> CliResult<ApprovalRule> {
         ));
     }
     Ok(ApprovalRule { users, threshold: cluster.threshold })
+}
+
+/// Returns a ledger's current membership as proven from `genesis`, and the height of its newest block.
+pub fn current_membership(
+    session: &Session,
+    genesis: &Genesis,
+    policy: &TrustPolicy,
+    trusted: Option<TrustedHeader>,
+) -> CliResult<(Membership, u64)> {
+    let text = session.client.proof_of_block(session.status.height)?;
+    let mut file = ProofFile::from_json(&text).map_err(untrusted)?;
+    if let Some(trusted) = trusted {
+        link_to(&session.client, &mut file, trusted)?;
+    }
+    let at = file.check_with_policy(genesis, policy).map_err(|it| proof_error(&it))?.at;
+    let founders = Membership::from_genesis(genesis);
+    let found = Succession::between(&founders, &file.memberships, at.epoch, at.epoch);
+    Ok((found.ok_or_else(|| untrusted("the proof lacks its membership"))?.trusted, at.height))
 }

@@ -8,6 +8,7 @@
 mod access;
 mod accounts;
 mod books;
+mod channels;
 mod cluster;
 mod codes;
 mod coverage;

@@ -1,6 +1,7 @@
 //! Payments and other movements: the lookup by id, with the evidence for a refund, and lists.
 
 use super::access::{Caller, forbidden};
+use super::channels::channels_of;
 use super::coverage::first_indexed;
 use super::extract::{Path, Query};
 use super::lookup::{
@@ -178,7 +179,12 @@ pub(super) fn parse_query(
             if !is_by_role {
                 caller.check_wallet(api, wallet)?;
             }
-            api.reader.ledger.read().wallets().get(&wallet).ok_or_else(unknown_wallet)?;
+            let ledger = api.reader.ledger.read();
+            // The payee of a hold can be on another ledger.
+            let may_be_remote = channels_of(&ledger).next().is_some();
+            if !may_be_remote && !ledger.wallets().contains(&wallet) {
+                return Err(unknown_wallet());
+            }
             true
         }
         (None, Some(author)) => caller.0.viewer().may_read_user(author),
@@ -304,7 +310,7 @@ async fn list(
     .await
 }
 
-async fn movement_views(
+pub(super) async fn movement_views(
     api: &Arc<Api>,
     caller: &Caller,
     drafts: Vec<MovementDraft>,

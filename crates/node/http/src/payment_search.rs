@@ -136,6 +136,9 @@ pub(super) async fn payments_of_operation(
                     filter.has_all_movements || kind.is_payment() || *kind == PostingKind::Refund;
                 let is_own = item.is_some() || operations.contains(operation);
                 if is_listed && is_own && history.may_read_movement(movement) {
+                    // A payment from another ledger does not name its request, which names it.
+                    let item = item.filter(|it| !is_paid_by(transaction, *it, movement));
+                    let filter = Filter { item, ..filter.clone() };
                     drafts.extend(history.matching_draft(&filter, transaction, movement)?);
                 }
             }
@@ -143,6 +146,14 @@ pub(super) async fn payments_of_operation(
         Ok((drafts, None))
     })
     .await
+}
+
+/// Returns whether `transaction` has recorded a movement as the payment of the request `item`.
+fn is_paid_by(transaction: &StoredTransaction, item: Item, movement: Movement<'_>) -> bool {
+    transaction.entry.rows.iter().any(|row| {
+        matches!(&row.record, Record::PaymentRequest(it)
+            if Item::Request(it.id) == item && it.payment == Some(movement.id()))
+    })
 }
 
 /// Works like [`payments_of_operation`] for an operation that was carried from another ledger. Its

@@ -5,6 +5,7 @@
 
 use super::Api;
 use super::access::{Caller, forbidden};
+use super::channels::channels_of;
 use super::extract::{Path, Query};
 use super::feed::{POLL_WAIT, binary};
 use super::lookup::{PAGE_BLOCKS_MAX, blocking, parse, unknown_block, wait_final};
@@ -21,8 +22,7 @@ use kanjo_ledger::state::table::Row as _;
 use kanjo_node_data::persist::blocks::HistoryError;
 use kanjo_node_data::query::proofs::{KeyRange, ProofTarget};
 use kanjo_proof::evidence::{PacketEvidence, Succession};
-use kanjo_types::crossing::ChannelRecord;
-use kanjo_types::record::{AuxiliaryRecord as _, RowKey};
+use kanjo_types::record::RowKey;
 use kanjo_types::zone::order::{BindingId, SYNCS_MAX};
 use kanjo_types::{ClientId, Membership, Record, Table, TokenId, codec};
 use serde::Deserialize;
@@ -108,7 +108,7 @@ pub(super) async fn backlog(
 /// Waits up to a second until something has changed above the height `after`, and then until that
 /// is final. `read` returns it with the height of its latest change, given the height of the tip.
 /// The result has that tip.
-async fn poll<T>(
+pub(super) async fn poll<T>(
     api: &Arc<Api>,
     after: Option<u64>,
     read: impl Fn(u64) -> Option<(u64, T)>,
@@ -140,15 +140,10 @@ pub(super) async fn channels(
 ) -> Result<Response, ApiError> {
     let id = client_of(&api, &caller, &client)?;
     let read = |_| {
-        let (ledger, mut height) = (api.reader.ledger.read(), 0);
-        let (first, last) = RowKey::all_channels();
-        let own = ledger.auxiliary(Table::Channels).range(&first, &last).filter_map(|row| {
-            let channel = ChannelRecord::from_record(&row.record).filter(|it| it.client == id)?;
-            height = height.max(row.location().height);
-            Some(channel.clone())
-        });
-        let channels = own.collect();
-        Some((height, channels))
+        let ledger = api.reader.ledger.read();
+        let own = || channels_of(&ledger).filter(|(_, it)| it.client == id);
+        let height = own().map(|(height, _)| height).max().unwrap_or(0);
+        Some((height, own().map(|(_, it)| it.clone()).collect()))
     };
     let (height, channels) = poll(&api, query.after, read).await?;
     Ok(binary(codec::to_bytes(&Channels { height, channels })))

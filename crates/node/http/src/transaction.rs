@@ -22,7 +22,10 @@ const THIS_TRANSACTION: &str = "this transaction";
 
 /// Returns the location of each transaction that is in a final block. Waits briefly if the index is
 /// behind.
-async fn locations(api: &Api, ids: Vec<TransactionId>) -> Result<Vec<Option<Location>>, ApiError> {
+pub(super) async fn locations(
+    api: &Api,
+    ids: Vec<TransactionId>,
+) -> Result<Vec<Option<Location>>, ApiError> {
     let ids: Arc<[TransactionId]> = ids.into();
     let find = || {
         let (index, ids) = (api.reader.store.index.clone(), ids.clone());

@@ -32,7 +32,9 @@ pub use cursor::{Ahead, Cursor};
 pub use destination::{AmqpOptions, BrokerOptions, Destination, WEBHOOK_SCHEME, WebhookOptions};
 pub use error::{Failure, RelayError};
 pub use kanjo_broker::Endpoint;
-pub use message::{Message, Selection, Translator, TypePattern, TypePatternError, timestamp};
+pub use message::{
+    Message, NoticeMaker, Selection, Translator, TypePattern, TypePatternError, timestamp,
+};
 pub use monitor::{AttemptRecord, Monitor, Progress};
 pub use parked::{ParkedEvent, ParkedEvents, ParkedFile};
 pub use relay::{BACKOFF_MAX_DEFAULT_S, Config, Relay, TIMEOUT_DEFAULT_S};

@@ -51,6 +51,9 @@ impl FromStr for TypePattern {
     }
 }
 
+/// Makes the message that tells of a restore.
+pub type NoticeMaker = Box<dyn Fn(&Restored) -> Message + Send>;
+
 /// Turns the events of a node into the messages for a destination.
 pub trait Translator: Send + Sync {
     /// Returns the wallet whose events the node should select, if any.
@@ -65,7 +68,7 @@ pub trait Translator: Send + Sync {
 
     /// Returns what makes the message that tells of a restore, if the destination gets one. The
     /// relay then goes on after it. Otherwise it stops if the restore has lost its cursor's block.
-    fn restore_notice(&self) -> Option<fn(&Restored) -> Message> {
+    fn restore_notice(&self) -> Option<NoticeMaker> {
         None
     }
 

@@ -14,16 +14,18 @@ use crate::watchtower;
 use kanjo_api::relay::{OpenPacket, SlotRuns};
 use kanjo_client::EvidenceOf;
 use kanjo_proof::evidence::PacketEvidence;
-use kanjo_types::Operation;
 use kanjo_types::zone::order::{BindingId, ZoneOperation};
+use kanjo_types::{Operation, protocol};
 
 /// Submits evidence about `subject` to `host`, in several transactions if it spans many epochs.
 fn deliver(subject: &Side, host: &Side, mut evidence: PacketEvidence) -> Result<(), Failure> {
+    let tables = evidence.proof.ranges.iter().map(|range| range.table.protocol());
+    let version = tables.max().unwrap_or(protocol::FIRST);
     watchtower::compare_before_update(subject, host, &evidence)?;
     while let Some(first_steps) = planner::split_succession(&mut evidence) {
         host.submit(planner::relay(host.client, &first_steps))?;
     }
-    host.submit(planner::relay(host.client, &evidence))
+    host.submit_as(version, planner::relay(host.client, &evidence))
 }
 
 /// Makes an idle ledger produce a block, with an update of its client that may well fail.
@@ -49,9 +51,9 @@ fn recent_evidence(
     subject.evidence(host, rows)
 }
 
-/// Gives the client on `host` a recent header of `subject`.
-pub(crate) fn refresh(subject: &Side, host: &Side) -> Result<(), Failure> {
-    deliver(subject, host, recent_evidence(subject, host, EvidenceOf::Header)?)
+/// Gives the client on `host` a recent header of `subject`, with these rows.
+pub(crate) fn carry(subject: &Side, host: &Side, rows: EvidenceOf<'_>) -> Result<(), Failure> {
+    deliver(subject, host, recent_evidence(subject, host, rows)?)
 }
 
 /// Has `sender` put the syncs of these bindings into packets.

@@ -4,6 +4,7 @@
 //! load they grow while all threads are busy.
 
 use crate::attempt::{self, Route};
+use crate::carrier::{Carrier, Report};
 use crate::error::Failure;
 use crate::planner;
 use crate::schedule::{Batch, Chore, PacketSchedule};
@@ -11,6 +12,7 @@ use crate::side::{Side, View};
 use crate::status::{Counters, DirectionStatus};
 use kanjo_api::health::Problem;
 use kanjo_api::relay::Backlog;
+use kanjo_client::EvidenceOf;
 use kanjo_runtime::backoff::Backoff;
 use kanjo_types::zone::order::BindingId;
 use parking_lot::{Condvar, Mutex};
@@ -50,6 +52,7 @@ pub(crate) struct Direction {
     pub misbehaviour: Mutex<Option<Problem>>,
     delay: Duration,
     counters: Counters,
+    carried: Mutex<Report>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -61,8 +64,13 @@ impl Direction {
         let (syncs, refresh, pause, failure) = Default::default();
         let state =
             State { packets, syncs, refresh, running: 0, pause, failure, is_stopping: false };
-        let (misbehaviour, counters, changed) = Default::default();
-        Self { sender, receiver, misbehaviour, delay, counters, state: Mutex::new(state), changed }
+        let (misbehaviour, counters, carried, changed) = Default::default();
+        let state = Mutex::new(state);
+        Self { sender, receiver, misbehaviour, delay, counters, carried, state, changed }
+    }
+
+    pub(crate) fn carrier(&self) -> Carrier<'_> {
+        Carrier::new((&self.sender, &self.receiver), self.delay, &self.carried)
     }
 
     /// Takes note of the sender's new backlog.
@@ -130,7 +138,7 @@ impl Direction {
         match job {
             Job::Packets(batch) => Route { sender, receiver, counters }.relay(batch),
             Job::Syncs(bindings) => attempt::send_syncs(sender, bindings.clone()),
-            Job::Refresh => attempt::refresh(sender, receiver),
+            Job::Refresh => attempt::carry(sender, receiver, EvidenceOf::Header),
         }
     }
 
@@ -165,6 +173,7 @@ impl Direction {
         let (sender, receiver) = (self.sender.view(), self.receiver.view());
         let (state, client) = (self.state.lock(), &receiver.backlog.client);
         let oldest = state.packets.oldest(Instant::now());
+        let Report { waiting, deliveries, .. } = *self.carried.lock();
         DirectionStatus {
             from: self.sender.name.clone(),
             to: self.receiver.name.clone(),
@@ -178,6 +187,8 @@ impl Direction {
             oldest_ms: u64::try_from(oldest.as_millis()).unwrap_or(u64::MAX),
             stuck: state.packets.stuck() as u64,
             syncs_due: sender.backlog.syncs.len() as u64,
+            messages_waiting: waiting,
+            deliveries,
             packets: self.counters.packets.get(),
             acknowledgements: self.counters.acknowledgements.get(),
             timeouts: self.counters.timeouts.get(),
@@ -190,7 +201,8 @@ impl Direction {
     pub(crate) fn problems(&self) -> impl Iterator<Item = Problem> {
         let outage = self.sender.outage.lock().clone();
         let failure = self.state.lock().failure.clone();
-        [self.misbehaviour.lock().clone(), outage, failure].into_iter().flatten()
+        let channels = self.carried.lock().problem.clone();
+        [self.misbehaviour.lock().clone(), outage, failure, channels].into_iter().flatten()
     }
 }
 

@@ -1,11 +1,13 @@
-//! The IBC relayer behind `kanjo relay`, and the reconciliation behind `kanjo zone check`.
+//! The relayer behind `kanjo relay`, the reconciliations behind `kanjo zone check` and `kanjo ledgers
+//! check`, and the steps of `kanjo ledgers add`.
 //!
 //! ```text
 //!  backlog of A ─▶ schedule ─▶ attempt: evidence of A ─▶ B, evidence of B ─▶ A
 //!   long poll      batches,     up to 8 at a time; the planner decides each step
 //!                  backoff
 //! ```
-//! The same runs from B to A. A watchtower compares each ledger's headers with its client.
+//! The same runs from B to A. A watchtower compares each ledger's headers with its client. If the
+//! two share a token, a carrier brings the packets of their channels across.
 //!
 //! # Invariants
 //! - The ledgers are the only state, so a relayer can be killed at any time, and several can race.
@@ -15,9 +17,11 @@
 #![forbid(unsafe_code)]
 
 mod attempt;
+mod carrier;
 mod check;
 mod direction;
 mod error;
+pub mod link;
 pub mod planner;
 mod relayer;
 mod schedule;
@@ -27,7 +31,8 @@ mod status;
 mod watchtower;
 
 pub use check::{
-    Balances, CheckError, Difference, Discrepancy, LedgerSummary, Report, Source, check,
+    Balances, CheckError, Difference, Discrepancy, LedgerSummary, Report, Source, SupplyReport,
+    TokenSupply, check, check_supply,
 };
 pub use error::StartError;
 pub use relayer::{Config, Relayer};

@@ -1,5 +1,5 @@
-//! A running relayer: for each direction a thread that follows the sender, a dispatcher and a
-//! watchtower, and the monitoring server.
+//! A running relayer: for each direction a thread that follows the sender, a dispatcher, a carrier
+//! and a watchtower, and the monitoring server.
 
 use crate::direction::{Direction, OUTAGE_BACKOFF, report_change};
 use crate::error::StartError;
@@ -88,6 +88,11 @@ impl Shared {
         }
     }
 
+    fn carry(&self, direction: &Direction) {
+        let mut carrier = direction.carrier();
+        while self.pause(carrier.step()) {}
+    }
+
     fn guard(&self, direction: &Direction) {
         let mut watchtower = Watchtower::new(&direction.sender, &direction.receiver);
         while self.pause(PATROL_INTERVAL) {
@@ -151,6 +156,7 @@ impl Relayer {
         let relayer = Self { shared, server, submitters };
         relayer.spawn("follower", None, Shared::follow)?;
         relayer.spawn("watchtower", None, Shared::guard)?;
+        relayer.spawn("carrier", None, Shared::carry)?;
         relayer.spawn("dispatcher", Some(submitter), |_, direction| direction.run())?;
         Ok(relayer)
     }

@@ -2,13 +2,13 @@
 
 use crate::error::Failure;
 use kanjo_api::health::Problem;
-use kanjo_api::relay::Backlog;
+use kanjo_api::relay::{Backlog, Channels};
 use kanjo_api::{SubmitOutcome, frames};
 use kanjo_client::{Client, ClientError, EvidenceOf, TransactionBuilder};
 use kanjo_proof::evidence::PacketEvidence;
 use kanjo_types::signature::SecretKey;
 use kanjo_types::zone::client::ClientStatus;
-use kanjo_types::{ChainId, ClientId, Operation, UserId, codec};
+use kanjo_types::{ChainId, ClientId, Operation, TransactionBody, UserId, codec, protocol};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use std::sync::Arc;
@@ -92,12 +92,27 @@ impl Side {
         self.account.client.packet_evidence(self.client, epoch, rows).map_err(|it| self.failure(it))
     }
 
+    /// Fetches this ledger's sides of its channels to the other, or waits for a change `after` a height.
+    pub(crate) fn channels(&self, after: Option<u64>) -> Result<Channels, Failure> {
+        match self.account.client.channels_to(self.client, after) {
+            // The other zone may run an earlier release, which has no such route.
+            Err(error) if error.is_not_found() => Ok(Channels { height: 0, channels: Vec::new() }),
+            other => other.map_err(|error| self.failure(error)),
+        }
+    }
+
     /// Submits one operation and waits until it is final.
     pub(crate) fn submit(&self, operation: Operation) -> Result<(), Failure> {
+        self.submit_as(protocol::FIRST, operation)
+    }
+
+    /// The same for an operation that needs this `version` of the protocol.
+    pub(crate) fn submit_as(&self, version: u8, operation: Operation) -> Result<(), Failure> {
         let Account { client, user, key } = &self.account;
         let builder = TransactionBuilder::new(self.chain, *user).operation(operation);
         let builder = builder.at(self.view().now_ms()).valid_for(self.valid_for);
-        let signed = builder.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed)).sign(key);
+        let body = builder.body_with_salt(self.salt.fetch_add(1, Ordering::Relaxed));
+        let signed = TransactionBody { version, ..body }.sign(key);
         // A request of its own: coalescing would make batches wait for each other.
         let mut request = Vec::new();
         frames::append(&codec::to_bytes(&signed), &mut request);

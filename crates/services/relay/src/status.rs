@@ -47,6 +47,10 @@ pub struct DirectionStatus {
     pub stuck: u64,
     /// Bindings whose sync is due, up to 1,024.
     pub syncs_due: u64,
+    /// Messages in the channels of shared tokens that the receiver has not applied.
+    pub messages_waiting: u64,
+    /// Deliveries of those.
+    pub deliveries: u64,
     /// Packets brought to the receiver.
     pub packets: u64,
     /// Acknowledgements brought back.
@@ -91,7 +95,7 @@ pub struct Status {
 /// A metric's name, its description and its value.
 type Metric = (&'static str, &'static str, fn(&DirectionStatus) -> u64);
 
-const GAUGES: [Metric; 8] = [
+const GAUGES: [Metric; 9] = [
     ("height", "Height of the sender", |it| it.height),
     ("client_height", "The sender's height that the receiver has verified", |it| it.client_height),
     ("client_active", "1 unless the receiver's client is frozen or expired", |it| {
@@ -102,9 +106,13 @@ const GAUGES: [Metric; 8] = [
     ("packets_stuck", "Packets that repeated attempts have not finished", |it| it.stuck),
     ("oldest_packet_seconds", "Age of the oldest packet in flight", |it| it.oldest_ms / 1_000),
     ("syncs_due", "Bindings whose sync is due, up to 1,024", |it| it.syncs_due),
+    ("messages_waiting", "Messages of channels that the receiver has not applied", |it| {
+        it.messages_waiting
+    }),
 ];
-const COUNTERS: [Metric; 5] = [
+const COUNTERS: [Metric; 6] = [
     ("packets", "Packets brought to the receiver", |it| it.packets),
+    ("deliveries", "Deliveries of the messages of channels", |it| it.deliveries),
     ("acknowledgements", "Acknowledgements brought back", |it| it.acknowledgements),
     ("timeouts", "Timeouts brought back", |it| it.timeouts),
     ("transactions", "The relayer's transactions that the sender recorded", |it| it.transactions),

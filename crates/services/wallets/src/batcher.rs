@@ -45,6 +45,8 @@ pub(crate) struct Order {
     pub key: Arc<SigningKey>,
     pub party_keys: Vec<Arc<SigningKey>>,
     pub snapshot: Arc<Snapshot>,
+    /// The index of its ledger, and the timeline for which it was planned.
+    pub ledger: usize,
     pub session: Arc<Session>,
 }
 
@@ -134,8 +136,7 @@ pub(crate) struct Batcher {
 }
 
 impl Batcher {
-    pub(crate) fn start(signer: Signer) -> std::io::Result<Self> {
-        let signer = Arc::new(signer);
+    pub(crate) fn start(signer: &Arc<Signer>) -> std::io::Result<Self> {
         let mut batcher = Self { queue: Arc::default(), threads: Vec::new() };
         for _ in 0..THREADS {
             let (queue, signer) = (batcher.queue.clone(), signer.clone());

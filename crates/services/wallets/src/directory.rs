@@ -1,7 +1,8 @@
 //! The directory of a Wallets Manager. It holds no customers and no payments: the ledger does.
 //!
 //! ```text
-//! DIR/wallets-manager.json   the public keys, their PKCS#11 URIs if any, the clients' limits
+//! DIR/wallets-manager.json   the public keys, their PKCS#11 URIs if any, the clients' limits,
+//!                            and the further ledgers with their credentials
 //! DIR/genesis.json           the ledger, against which the nodes' proofs are verified
 //! DIR/signing-key*.json      the key files, unless the keys are in a token
 //! DIR/audit/                 the audit log of signatures, from which daily totals are restored
@@ -10,11 +11,13 @@
 //! DIR/rotation.json          how far the rotation of a stolen key has come; only saves time
 //! DIR/shared-settings.log    the settings as this directory last shared them with the others
 //! DIR/webhooks/NAME/         a webhook's settings, secret, cursor and parked events
+//! DIR/ledgers/NAME/          the cache of a further ledger's customers, and its authority
 //! DIR/default-webhook.url    the URL that `init --webhook` was last given
 //! DIR/api.key, node.key      its first API key, and its own for the nodes
 //! DIR/auth/                  credentials, certificate and request logs, as for a node
 //! ```
 
+use crate::ledgers::LedgerEntry;
 pub use kanjo_auth::client_of;
 use kanjo_auth::files::{read_private_text, write_private};
 use kanjo_auth::{AuthDir, AuthError};
@@ -70,14 +73,34 @@ pub struct Settings {
     pub abandoned: BTreeSet<UserId>,
     /// The signing limits, by [client](client_of).
     pub limits: BTreeMap<String, Limits>,
+    /// The ledgers that it serves besides its home.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ledgers: Vec<LedgerEntry>,
 }
 
 impl Settings {
     /// Returns the settings of a new manager, without limits.
     #[must_use]
     pub fn new(KeyEntry { public_key, pkcs11, passphrase_file }: KeyEntry) -> Self {
-        let (new_keys, former_keys, abandoned, limits) = Default::default();
-        Self { public_key, pkcs11, passphrase_file, new_keys, former_keys, abandoned, limits }
+        let (new_keys, former_keys, abandoned, limits, ledgers) = Default::default();
+        Self {
+            public_key,
+            pkcs11,
+            passphrase_file,
+            new_keys,
+            former_keys,
+            abandoned,
+            limits,
+            ledgers,
+        }
+    }
+
+    /// Adds a ledger, or replaces the entry that has its name.
+    pub fn set_ledger(&mut self, entry: LedgerEntry) {
+        match self.ledgers.iter_mut().find(|it| it.name == entry.name) {
+            Some(known) => *known = entry,
+            None => self.ledgers.push(entry),
+        }
     }
 
     /// Returns the keys that the manager holds, oldest first. Outside a rotation there is one.
@@ -234,6 +257,10 @@ impl Directory {
 
     pub(crate) fn customer_cache(&self) -> PathBuf {
         self.0.join("customers.cache")
+    }
+
+    pub(crate) fn of_ledger(&self, name: &str) -> PathBuf {
+        self.0.join("ledgers").join(name)
     }
 
     pub(crate) fn shared_settings(&self) -> PathBuf {

@@ -38,7 +38,7 @@ const LOOKUPS_MAX: u32 = 10;
 const LOOKUP_PAUSE: Duration = Duration::from_millis(200);
 
 /// The identity of a request that changes the ledger.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Intent {
     pub client: String,
     /// The ledger's idempotency key: a digest, because the ledger publishes it.
@@ -53,6 +53,10 @@ impl Intent {
         let digest = hash::digest_of(TAG_REQUEST, &(path, body));
         let fingerprint = digest.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
         Self { client: client.to_owned(), key, fingerprint }
+    }
+
+    pub(crate) fn key(&self) -> Option<&str> {
+        self.key.as_deref()
     }
 
     fn salt(&self) -> Result<u64> {
@@ -99,8 +103,10 @@ fn have_same_effect(one: &TransactionBody, other: &TransactionBody) -> bool {
 }
 
 /// The recorded transaction of a request.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Receipt {
+    /// The index of its ledger.
+    pub ledger: usize,
     pub id: TransactionId,
     pub at: Location,
     pub body: TransactionBody,
@@ -113,7 +119,12 @@ pub(crate) struct Receipt {
 }
 
 impl Receipt {
-    fn new(body: TransactionBody, mut outcome: SubmitOutcome, is_replayed: bool) -> Result<Self> {
+    fn new(
+        ledger: usize,
+        body: TransactionBody,
+        mut outcome: SubmitOutcome,
+        is_replayed: bool,
+    ) -> Result<Self> {
         let (id, at) = match &mut outcome {
             SubmitOutcome::Recorded { id, height, position, replayed, .. } => {
                 // A header says so; the body must be that of the first response.
@@ -126,14 +137,14 @@ impl Receipt {
         };
         let failure = kanjo_api::submit::answer(&body, outcome).err();
         let failure = failure.map(|problem| ErrorBody { field: None, ..problem });
-        Ok(Self { id, at, body, movements: None, is_replayed, failure })
+        Ok(Self { ledger, id, at, body, movements: None, is_replayed, failure })
     }
 }
 
 impl Submission {
     /// Returns the receipt of its own transaction.
     pub(crate) fn into_receipt(self) -> Result<Receipt> {
-        let receipt = Receipt::new(self.order.body, self.outcome?, false)?;
+        let receipt = Receipt::new(self.order.ledger, self.order.body, self.outcome?, false)?;
         Ok(Receipt { movements: self.movements, ..receipt })
     }
 }
@@ -166,11 +177,19 @@ impl Manager {
             code if code == Refusal::IdempotencyConflict.code() => LOOKUPS_MAX,
             _ => 1,
         };
+        let first_on = |it: &Self| match problem::optional(it.node()?.outcome_by_key(it.user, key))?
+        {
+            Some(SubmitOutcome::Recorded { id, .. }) => {
+                it.replay(intent, planned.as_ref(), id).map(Some)
+            }
+            _ => Ok(None),
+        };
         for lookup in 0..lookups {
             std::thread::sleep(LOOKUP_PAUSE * lookup.min(1));
-            let first = problem::optional(self.node()?.outcome_by_key(self.user, key))?;
-            if let Some(SubmitOutcome::Recorded { id, .. }) = first {
-                return self.replay(intent, planned.as_ref(), id);
+            // Without a plan, it is not known on which ledger the first request ran.
+            let first = if planned.is_some() { first_on(self) } else { self.anywhere(first_on) };
+            if let Some(receipt) = first? {
+                return Ok(receipt);
             }
         }
         if lookups == 1 {
@@ -199,6 +218,6 @@ impl Manager {
         if !intent.matches(body.salt) && !planned.is_some_and(|it| have_same_effect(it, &body)) {
             return Err(problem::idempotency_conflict(first));
         }
-        Receipt::new(body, outcome, true)
+        Receipt::new(self.ledger.index, body, outcome, true)
     }
 }

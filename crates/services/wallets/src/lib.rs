@@ -19,7 +19,9 @@
 //!   external id, the token of a hold, and the terms of a payment request.
 //! - Every cache belongs to one timeline of the ledger, and so does what is planned with it.
 //! - An event, also in a [webhook](webhooks), carries the objects that the routes return.
-//! - A status of 200 means that the transaction succeeded and is final. A request that may have had
+//! - It serves all [`ledgers`] that share its tokens as if they were one.
+//! - A status of 200 means that the transaction succeeded and is final, and its payees are credited.
+//!   A request that may have had
 //!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
 #![forbid(unsafe_code)]
 
@@ -31,6 +33,7 @@ pub mod directory;
 mod http;
 mod idempotency;
 mod keyring;
+pub mod ledgers;
 mod manager;
 mod parties;
 mod plan;

@@ -7,8 +7,10 @@
 
 use crate::customer_cache::{CachedCustomer, Trust};
 use crate::directory::Settings;
+use crate::ledgers::{HOME, Ledger, is_placeholder};
 use crate::manager::Manager;
 use crate::problem::{self, Result};
+use crate::service::Session;
 use kanjo_api::accounts::{ACCOUNTS_PAGE_MAX, UserSummary, WalletOwner};
 use kanjo_api::schema;
 use kanjo_client::Optional as _;
@@ -51,17 +53,19 @@ pub(crate) struct Party {
     /// The external id of that customer, if it has one.
     #[schema(examples("alice"))]
     pub external_id: Option<String>,
+    /// The index of its ledger.
+    #[serde(skip)]
+    pub ledger: usize,
 }
 
 impl Party {
-    fn customer(
-        (CachedCustomer { id, external_id, .. }, wallet): (CachedCustomer, WalletId),
-    ) -> Self {
-        Self { kind: PartyKind::Customer, wallet, customer: Some(id), external_id }
+    fn customer(ledger: &Ledger, (customer, wallet): (CachedCustomer, WalletId)) -> Self {
+        let (CachedCustomer { id, external_id, .. }, ledger) = (customer, ledger.index);
+        Self { kind: PartyKind::Customer, wallet, customer: Some(id), external_id, ledger }
     }
 
-    fn other(kind: PartyKind, wallet: WalletId) -> Self {
-        Self { kind, wallet, customer: None, external_id: None }
+    fn other(ledger: &Ledger, kind: PartyKind, wallet: WalletId) -> Self {
+        Self { kind, wallet, customer: None, external_id: None, ledger: ledger.index }
     }
 
     /// Returns whether the manager does not hold the wallet.
@@ -100,55 +104,78 @@ impl Manager {
         self.find(address)?.ok_or_else(|| problem::unknown_value(item, field, text))
     }
 
-    /// Returns the customer that `text` names, and its id.
-    pub(crate) fn customer(&self, text: &str, field: &str) -> Result<(UserId, Party)> {
+    /// Returns the customer that `text` names, and its id, on whichever ledger it is.
+    pub(crate) fn any_customer(&self, text: &str, field: &str) -> Result<(UserId, Party)> {
         let party = self.party(text, field)?;
         Ok((party.customer.ok_or_else(|| problem::unknown_value("customer", field, text))?, party))
     }
 
-    /// Returns the customer or the treasury that `text` names.
-    pub(crate) fn own_party(&self, text: &str, field: &str) -> Result<Party> {
+    /// Does the same, and settles on its ledger.
+    pub(crate) fn customer(&self, text: &str, field: &str) -> Result<(UserId, Party)> {
+        let (id, party) = self.any_customer(text, field)?;
+        self.settle_on(party.ledger, field).map(|()| (id, party))
+    }
+
+    /// Returns the customer or the treasury that `text` names, on whichever ledger it is.
+    pub(crate) fn any_own_party(&self, text: &str, field: &str) -> Result<Party> {
         let party = Some(self.party(text, field)?).filter(|it| it.kind != PartyKind::External);
         party.ok_or_else(|| problem::unknown_value("customer", field, text))
     }
 
-    /// Returns the party of a wallet that the ledger has named. No node answers from an earlier
-    /// block than that, so one that it lacks is on another ledger.
+    /// Does the same, and settles on its ledger.
+    pub(crate) fn own_party(&self, text: &str, field: &str) -> Result<Party> {
+        let party = self.any_own_party(text, field)?;
+        self.settle_on(party.ledger, field).map(|()| party)
+    }
+
+    /// Returns the party of a wallet that a ledger has named. One that no ledger has was paid in
+    /// vain, or is on a ledger that the manager does not serve.
     pub(crate) fn party_of(&self, wallet: WalletId) -> Result<Party> {
         let found = self.find(Address::Wallet(wallet))?;
-        Ok(found.unwrap_or_else(|| Party::other(PartyKind::External, wallet)))
+        Ok(found.unwrap_or_else(|| Party::other(&self.ledger, PartyKind::External, wallet)))
     }
 
     /// Returns the party at an address, or `None` if there is none.
     pub(crate) fn find(&self, address: Address) -> Result<Option<Party>> {
         match address {
-            Address::Treasury => self.with_wallet(self.treasury),
-            Address::Wallet(wallet) => self.with_wallet(wallet),
+            Address::Treasury => self.with_wallet(|_| self.treasury),
+            Address::Wallet(wallet) => self.with_wallet(|_| wallet),
             Address::Customer(id) => {
-                let party = self.with_wallet(WalletId::derive(self.chain, id, 0))?;
+                let party = self.with_wallet(|chain| WalletId::derive(chain, id, 0))?;
                 Ok(party.filter(|it| it.customer == Some(id)))
             }
-            Address::ExternalId(external_id) => self.with_external_id(external_id),
+            Address::ExternalId(external_id) => self.with_external_id(&external_id),
         }
     }
 
-    fn cached(&self, wallet: WalletId) -> Option<Party> {
-        if wallet == self.treasury {
-            return Some(Party::other(PartyKind::Treasury, wallet));
-        }
-        let external = || Party::other(PartyKind::External, wallet);
-        match self.service.customers.with_wallet(wallet) {
-            Some((it, _)) if self.snapshot.settings.abandoned.contains(&it.id) => Some(external()),
-            Some(customer) => Some(Party::customer(customer)),
-            None => self.session.external.lock().get(&wallet).map(|()| external()),
-        }
+    /// Returns what `find` finds in the caches of any ledger, each with its present timeline.
+    fn in_caches<T>(&self, find: impl Fn(&Ledger, &Session) -> Option<T>) -> Option<T> {
+        let mut others = self.ledgers.iter().filter(|it| it.index != self.ledger.index);
+        find(&self.ledger, &self.session).or_else(|| others.find_map(|it| find(it, &it.session())))
     }
 
-    fn with_wallet(&self, wallet: WalletId) -> Result<Option<Party>> {
-        match self.cached(wallet) {
-            Some(party) => Ok(Some(party)),
-            None => self.owner_of(wallet)?.map(|it| self.learn(&it)).transpose(),
-        }
+    /// Returns the party of the wallet that `wallet_on` gives for some ledger, if it is cached.
+    fn cached(&self, wallet_on: impl Fn(ChainId) -> WalletId) -> Option<Party> {
+        self.in_caches(|ledger, session| {
+            let wallet = wallet_on(ledger.chain);
+            if wallet == ledger.wallet {
+                return Some(Party::other(ledger, PartyKind::Treasury, wallet));
+            }
+            let external = || Party::other(ledger, PartyKind::External, wallet);
+            match ledger.customers.with_wallet(wallet) {
+                Some((it, _)) if self.snapshot.settings.abandoned.contains(&it.id) => {
+                    Some(external())
+                }
+                Some(customer) => Some(Party::customer(ledger, customer)),
+                None => session.external.lock().get(&wallet).map(|()| external()),
+            }
+        })
+    }
+
+    fn with_wallet(&self, wallet_on: impl Fn(ChainId) -> WalletId) -> Result<Option<Party>> {
+        let look_up =
+            |it: &Self| it.owner_of(wallet_on(it.chain))?.map(|found| it.learn(&found)).transpose();
+        self.cached(&wallet_on).map_or_else(|| self.anywhere(look_up), |party| Ok(Some(party)))
     }
 
     /// Returns a wallet with its owner, as they are now.
@@ -157,24 +184,41 @@ impl Manager {
         Ok(found.into_iter().find(|it| it.wallet == wallet))
     }
 
-    fn with_external_id(&self, external_id: String) -> Result<Option<Party>> {
-        if let Some(found) = self.service.customers.with_external_id(&external_id) {
-            let is_abandoned = self.snapshot.settings.abandoned.contains(&found.0.id);
-            return Ok((!is_abandoned).then(|| Party::customer(found)));
+    fn with_external_id(&self, external_id: &str) -> Result<Option<Party>> {
+        let cached = self.in_caches(|it, _| {
+            Some(Party::customer(it, it.customers.with_external_id(external_id)?))
+        });
+        if let Some(party) = cached {
+            let is_abandoned =
+                party.customer.is_some_and(|it| self.snapshot.settings.abandoned.contains(&it));
+            return Ok((!is_abandoned).then_some(party));
         }
-        let key = RowKey::external_id(LabelKind::User, &external_id, self.user);
+        // That only says where to look. The proof decides who it is.
+        let ledger =
+            if self.has_several_ledgers() { self.ledger_of_id(external_id)? } else { Some(HOME) };
+        ledger.map_or(Ok(None), |index| self.on(index).proven_customer(external_id))
+    }
+
+    fn proven_customer(&self, external_id: &str) -> Result<Option<Party>> {
+        let key = RowKey::external_id(LabelKind::User, external_id, self.user);
         let record = self.prover()?.record(Table::ExternalIds, key).map_err(problem::of_proof)?;
         let Some(Record::ExternalId(record)) = record else { return Ok(None) };
         let LabelSubject::User(id) = record.subject else { return Ok(None) };
-        Ok(self.find(Address::Customer(id))?.map(|_| self.assigned(id, Some(external_id))))
+        let found = self.find(Address::Customer(id))?.filter(|it| it.ledger == self.ledger.index);
+        Ok(found.map(|_| self.assigned(id, Some(external_id.to_owned()))))
     }
 
-    /// Looks up all of `wallets` that are not cached, with one request for every 256.
+    /// Looks up all of `wallets` that are not cached, with one request to a ledger for every 256.
     pub(crate) fn prefetch(&self, wallets: impl IntoIterator<Item = WalletId>) -> Result<()> {
-        let missing = wallets.into_iter().filter(|wallet| self.cached(*wallet).is_none());
-        for wallets in Vec::from_iter(BTreeSet::from_iter(missing)).chunks(ACCOUNTS_PAGE_MAX) {
-            for found in self.node()?.wallet_owners(wallets).map_err(problem::of_query)? {
-                self.learn(&found)?;
+        let mut missing = Vec::from_iter(BTreeSet::from_iter(wallets));
+        for manager in self.indexes().map(|index| self.on(index)) {
+            missing.retain(|wallet| self.cached(|_| *wallet).is_none());
+            // Whoever needs a wallet of a ledger that has stopped finds that out itself.
+            let is_down = manager.ledger.watch.sight().is_down();
+            for wallets in missing.chunks(ACCOUNTS_PAGE_MAX).filter(|_| !is_down) {
+                for found in manager.node()?.wallet_owners(wallets).map_err(problem::of_query)? {
+                    manager.learn(&found)?;
+                }
             }
         }
         Ok(())
@@ -184,9 +228,9 @@ impl Manager {
     pub(crate) fn learn(&self, WalletOwner { wallet, owner, .. }: &WalletOwner) -> Result<Party> {
         let is_first = *wallet == WalletId::derive(self.chain, owner.id, 0);
         let customer = if is_first { self.as_customer(owner)? } else { None };
-        Ok(customer.or_else(|| self.cached(*wallet)).unwrap_or_else(|| {
+        Ok(customer.or_else(|| self.cached(|_| *wallet)).unwrap_or_else(|| {
             self.session.external.lock().entry(*wallet, || ());
-            Party::other(PartyKind::External, *wallet)
+            Party::other(&self.ledger, PartyKind::External, *wallet)
         }))
     }
 
@@ -197,14 +241,14 @@ impl Manager {
     }
 
     fn remember(&self, customer: CachedCustomer) -> Party {
-        self.service.customers.insert(self.session.timeline, &customer);
+        self.ledger.customers.insert(self.session.timeline, &customer);
         let wallet = WalletId::derive(self.chain, customer.id, 0);
-        Party::customer((customer, wallet))
+        Party::customer(&self.ledger, (customer, wallet))
     }
 
     /// Makes the next request look up a user again, whose keys may have been replaced.
     pub(crate) fn forget(&self, id: UserId) {
-        if self.service.customers.with_wallet(WalletId::derive(self.chain, id, 0)).is_some() {
+        if self.ledger.customers.with_wallet(WalletId::derive(self.chain, id, 0)).is_some() {
             self.remember(CachedCustomer { id, external_id: None, trust: Trust::Withdrawn });
         }
     }
@@ -217,17 +261,21 @@ impl Manager {
             return Ok(None);
         }
         if !settings.is_own(&user.access) {
+            if is_placeholder(&user.access) {
+                return Ok(None);
+            }
             // A process that has missed a rotation must not take customers for strangers.
             self.key_on_ledger(self.user)?.ok_or_else(|| problem::key_missing(self.user))?;
             self.forget(id);
             return Ok(None);
         }
-        if let Some(known) = self.service.customers.with_wallet(WalletId::derive(self.chain, id, 0))
+        if let Some(known) = self.ledger.customers.with_wallet(WalletId::derive(self.chain, id, 0))
         {
-            return Ok(Some(Party::customer(known)));
+            return Ok(Some(Party::customer(&self.ledger, known)));
         }
         let is_customer = user.version == 1
-            || had_own_key(self.node()?, self.chain, settings, id).map_err(problem::of_query)?;
+            || had_own_key(self.node()?, (self.chain, self.user), settings, id)
+                .map_err(problem::of_query)?;
         let external_id = user.label.as_ref().and_then(|label| label.external_id.clone());
         let customer = CachedCustomer { id, external_id, trust: Trust::Reported };
         Ok(is_customer.then(|| self.remember(customer)))
@@ -238,7 +286,7 @@ impl Manager {
 /// A user who changed to such a key later may have guardians who can change it back.
 pub(crate) fn had_own_key(
     client: &Client,
-    chain: ChainId,
+    (chain, sponsor): (ChainId, UserId),
     settings: &Settings,
     id: UserId,
 ) -> std::result::Result<bool, ClientError> {
@@ -247,8 +295,7 @@ pub(crate) fn had_own_key(
     let key = RowKey::wallet(WalletId::derive(chain, id, 0));
     let wallet = client.record(Table::Wallets, key).optional()?;
     if let Some(Record::Wallet(wallet)) = wallet.map(|view| view.record) {
-        let (sponsor, previous, transaction) =
-            (settings.user(chain), Hash::ZERO, wallet.transaction);
+        let (previous, transaction) = (Hash::ZERO, wallet.transaction);
         let first = |access| UserRecord { id, version: 1, access, sponsor, previous, transaction };
         let mut firsts = settings.all_keys().map(Access::Single).map(first).map(Record::User);
         if firsts.any(|first| first.hash() == wallet.owner_record) {

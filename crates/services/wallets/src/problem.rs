@@ -47,6 +47,7 @@ pub(crate) const CODES: &[Code] = &[
     Code(422, "invalid_amount", "The amount has more decimal places than the token, or is too large."),
     Code(422, "too_many_payers", "A batch, or the refund of a split, takes money from more than 15 customers."),
     Code(422, "too_many_webhooks", "A manager has at most 16 webhooks."),
+    Code(422, "payment_returned", "The external id belongs to a payment that the payee's ledger has sent back. Use a new one."),
     Code(422, "too_many_secrets", "A webhook has at most four secrets."),
     Code(422, "name_not_attested", "The manager may not attest names: no operator has given it a quota of users."),
     Code(422, "idempotency_conflict", "The client has used this `Idempotency-Key` for another request, which `duplicate_of` names."),
@@ -63,6 +64,22 @@ pub(crate) const WOULD_WAIT: &str = "would_wait";
 
 pub(crate) fn would_wait() -> ApiError {
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, WOULD_WAIT, "")
+}
+
+/// Returns another error that no client gets: the request is repeated on the ledger of its payer.
+pub(crate) fn elsewhere() -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "elsewhere", "")
+}
+
+pub(crate) fn bad_cursor() -> ApiError {
+    ApiError::bad_request("Pass the cursor that a page has given.", "cursor")
+}
+
+/// Returns the problem for a transaction whose payments have all come back from other ledgers.
+pub(crate) fn returned(id: TransactionId, reason: ResultCode) -> ApiError {
+    let detail = format!("{} The payer has the money and the fee back.", reason.message());
+    let problem = ApiError::new(StatusCode::UNPROCESSABLE_ENTITY, reason.code(), detail);
+    problem.body.with_transaction(id).into()
 }
 
 pub(crate) fn unavailable(code: &str, cause: impl Display, detail: &str) -> ApiError {

@@ -15,11 +15,14 @@
 //! - A customer counts as rotated only once it has been read back with the new key.
 //! - The old key is retired only after a whole pass in which every customer was rotated or
 //!   abandoned, and after the shared settings have been sealed with the new one.
+//! - On a further ledger, the manager's user follows its key at home before any customer is read.
 //! - Memory holds one page, and the bounded lists of a [`Report`].
 
 use crate::directory::{Checkpoint, Directory, KeyEntry, Settings, lock_audit};
 use crate::keyring::{Keyring, Snapshot};
+use crate::ledgers::LedgerEntry;
 use crate::parties::had_own_key;
+use crate::server::StartError;
 use crate::service::valid_for;
 use crate::shared::{self, SharingError};
 use kanjo_api::SubmitOutcome;
@@ -46,6 +49,8 @@ const OTHERS_MAX: usize = 20;
 /// Attempts at a page whose users change meanwhile, and the pause before each but the first.
 const ATTEMPTS_MAX: u32 = 5;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
+/// The longest wait for a further ledger to learn the manager's new key.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checkpoints.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 /// The name under which the signatures are logged.
@@ -92,6 +97,12 @@ pub enum RotationError {
     /// The manager's user was given keys by a thief, or by a rotation in another directory.
     #[error("the manager's user {0} has keys that are not in this directory")]
     ManagerKeysChanged(UserId),
+    /// A further ledger cannot be reached with what the settings say.
+    #[error(transparent)]
+    Connection(#[from] StartError),
+    /// A further ledger has not learnt the manager's new key.
+    #[error("the ledger {0} has not received the new key; check that 'kanjo ledgers relay' runs")]
+    NotFollowed(String),
     /// The ledger does not execute the manager's transactions.
     #[error("the ledger did not execute the manager's transaction: {0}")]
     Refused(&'static str),
@@ -213,6 +224,35 @@ impl Scanner {
         Ok(scanner)
     }
 
+    /// Returns the scanner of a further ledger. Each is read whole, without a checkpoint.
+    fn on(&self, directory: &Directory, entry: &LedgerEntry, policy: &TrustPolicy) -> Result<Self> {
+        let client = entry.client(directory)?;
+        // As at home, this shows that the credential reads all.
+        let prover = Prover::new(client.clone(), entry.genesis.clone(), policy.clone());
+        prover.record(Table::Revocations, RowKey::user(self.user))?;
+        let (chain, valid_for) = (entry.genesis.chain_id(), valid_for(&entry.genesis));
+        Ok(Self {
+            client,
+            chain,
+            valid_for,
+            settings: self.settings.clone(),
+            checkpoint: None,
+            ..*self
+        })
+    }
+
+    /// Waits until the relayers have brought the newest key to the copy of the manager's user.
+    fn await_manager(&self, ledger: &str) -> Result<()> {
+        let deadline = Instant::now() + FOLLOW_TIMEOUT;
+        while !self.manager().is_ok_and(|it| it.access == Access::Single(self.key)) {
+            if Instant::now() > deadline {
+                return Err(RotationError::NotFollowed(ledger.to_owned()));
+            }
+            std::thread::sleep(ATTEMPT_PAUSE);
+        }
+        Ok(())
+    }
+
     /// Returns the record of the manager's user. Later reads are at least as recent.
     fn manager(&self) -> Result<UserRecord> {
         let current = self.client.user(self.user)?.current;
@@ -288,7 +328,7 @@ impl Scanner {
                 let key = self.pending_key(*id, access, *version, revoked)?;
                 return Ok(key.map_or(Standing::Rotated, Standing::Pending));
             }
-            if *version > 1 && had_own_key(&self.client, self.chain, settings, *id)? {
+            if *version > 1 && had_own_key(&self.client, (self.chain, self.user), settings, *id)? {
                 return Ok(Standing::KeysChanged);
             }
         }
@@ -436,7 +476,7 @@ impl Report {
 struct Rotator<'a> {
     scanner: &'a Scanner,
     snapshot: Arc<Snapshot>,
-    custodian: Custodian,
+    custodian: &'a Custodian,
 }
 
 impl Rotator<'_> {
@@ -537,12 +577,16 @@ pub fn check(
     policy: TrustPolicy,
     mut progress: impl FnMut(&Report),
 ) -> Result<Report> {
-    let scanner = Scanner::new(directory, directory.settings()?, client, policy, false)?;
+    let scanner = Scanner::new(directory, directory.settings()?, client, policy.clone(), false)?;
     let mut report = scanner.report(scanner.pending_manager()?.is_none());
-    scanner.scan(None, &mut report, |report| {
+    let mut after_page = |report: &Report| {
         progress(report);
         Ok(())
-    })?;
+    };
+    scanner.scan(None, &mut report, &mut after_page)?;
+    for entry in &scanner.settings.ledgers {
+        scanner.on(directory, entry, &policy)?.scan(None, &mut report, &mut after_page)?;
+    }
     report.finished = !scanner.settings.is_rotating() && report.failed == 0;
     Ok(report)
 }
@@ -566,23 +610,34 @@ pub fn rotate(
     let locked = || RotationError::Locked(directory.path().to_owned());
     let _lock = lock_audit(&audit)?.ok_or_else(locked)?;
     let custodian = Custodian::open(&audit, Durability::Disk, 0).map_err(AuthError::from)?;
-    let scanner = Scanner::new(directory, settings, client, policy, options.is_compromised)?;
-    let rotator = Rotator { scanner: &scanner, snapshot, custodian };
+    let scanner =
+        Scanner::new(directory, settings, client, policy.clone(), options.is_compromised)?;
+    let rotator = Rotator { scanner: &scanner, snapshot, custodian: &custodian };
     rotator.rotate_manager()?;
     let mut report = scanner.report(true);
     let start = Instant::now();
+    let mut pace = |report: &Report| {
+        progress(report);
+        let due = options.rate.map(|rate| Duration::from_secs(report.rotated) / rate.get());
+        std::thread::sleep(due.unwrap_or_default().saturating_sub(start.elapsed()));
+        Ok(())
+    };
     let mut saved = start;
     scanner.scan(Some(&rotator), &mut report, |report| {
-        progress(report);
         if saved.elapsed() >= CHECKPOINT_INTERVAL {
             scanner.save_checkpoint(directory, report)?;
             saved = Instant::now();
         }
-        let due = options.rate.map(|rate| Duration::from_secs(report.rotated) / rate.get());
-        std::thread::sleep(due.unwrap_or_default().saturating_sub(start.elapsed()));
-        Ok(())
+        pace(report)
     })?;
     scanner.save_checkpoint(directory, &report)?;
+    // The file may name a ledger that was added meanwhile, whose customers have the old key.
+    for entry in &directory.settings()?.ledgers {
+        let further = scanner.on(directory, entry, &policy)?;
+        further.await_manager(&entry.name)?;
+        let rotator = Rotator { scanner: &further, snapshot: rotator.snapshot.clone(), ..rotator };
+        further.scan(Some(&rotator), &mut report, &mut pace)?;
+    }
     let failures = report.failures.iter().map(|failure| failure.customer);
     let abandon_max = FAILURES_MAX.saturating_sub(scanner.settings.abandoned.len());
     report.finished = report.remaining == 0

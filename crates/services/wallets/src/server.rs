@@ -86,7 +86,7 @@ impl Server {
         let roster = Arc::new(Roster::default());
         roster.update(directory, false);
         let shared = Arc::new(Service::open(keyring, &client, policy, gate.run())?);
-        check_node(&shared.client)?;
+        check_node(&shared.home.client)?;
         let user = shared.user;
         let sharing = Sharing::open(shared.clone(), gate.clone(), roster.clone())?;
         let settings = Synchronizer::start(sharing.clone())?;

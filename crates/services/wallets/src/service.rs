@@ -1,10 +1,9 @@
 //! What the requests of a process share, and the part of it that a restore of the ledger replaces.
 
-use crate::batcher::Batcher;
 use crate::coalescer::Coalescer;
-use crate::customer_cache::CustomerCache;
 use crate::daily_limits::Signer;
-use crate::keyring::Keyring;
+use crate::keyring::{Keyring, Snapshot};
+use crate::ledgers::{Ledger, Ledgers, Opener};
 use crate::server::StartError;
 use crate::shared::DailyTotals;
 use kanjo_auth::audit::writer::Durability;
@@ -12,10 +11,10 @@ use kanjo_client::{Client, Prover, VALID_FOR_DEFAULT};
 use kanjo_custody::Custodian;
 use kanjo_limits::RecentMap;
 use kanjo_proof::TrustPolicy;
-use kanjo_types::{ChainId, Genesis, TokenId, UserId, WalletId, protocol};
-use parking_lot::Mutex;
-use std::sync::Arc;
+use kanjo_types::{Genesis, TokenId, UserId, WalletId, protocol};
+use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// Minimum number of wallets for which it is remembered that they are not the manager's.
@@ -53,7 +52,12 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    fn new(client: &Client, genesis: Genesis, policy: TrustPolicy, timeline: u64) -> Arc<Self> {
+    pub(crate) fn new(
+        client: &Client,
+        genesis: Genesis,
+        policy: TrustPolicy,
+        timeline: u64,
+    ) -> Arc<Self> {
         let client = client.on_timeline(Some(timeline));
         let prover = Prover::new(client.clone(), genesis, policy);
         let external = Mutex::new(RecentMap::new(EXTERNAL_CACHED));
@@ -92,21 +96,16 @@ impl Session {
 
 /// The state of a Wallets Manager's process.
 pub(crate) struct Service {
-    pub chain: ChainId,
+    /// The ledger that has the treasury and the shared settings.
+    pub home: Arc<Ledger>,
     /// The author of all transactions, and the sponsor of all customers.
     pub user: UserId,
-    /// That user's own wallet.
-    pub treasury: WalletId,
-    pub valid_for: Duration,
-    /// A client that follows the ledger through restores, for whatever uses no cache.
-    pub client: Client,
     pub keyring: Keyring,
     pub custodian: Arc<Custodian>,
     pub totals: Arc<DailyTotals>,
-    pub batcher: Batcher,
-    pub customers: CustomerCache,
-    policy: TrustPolicy,
-    session: Mutex<Arc<Session>>,
+    opener: Opener,
+    /// All ledgers, with the settings that they were last compared with.
+    ledgers: RwLock<(Weak<Snapshot>, Ledgers)>,
 }
 
 impl Service {
@@ -129,36 +128,32 @@ impl Service {
         let has_shared = keyring.directory.shared_settings().exists();
         let totals = DailyTotals::new(&client, chain, user, run, custodian.clone(), has_shared);
         let totals = Arc::new(totals);
-        let customers = CustomerCache::open(&keyring.directory.customer_cache(), chain);
-        let session = Session::new(&client, genesis, policy.clone(), customers.timeline());
-        Ok(Self {
-            chain,
-            user,
-            treasury: WalletId::derive(chain, user, 0),
-            valid_for,
-            client,
-            keyring,
-            batcher: Batcher::start(Signer {
-                custodian: custodian.clone(),
-                totals: totals.clone(),
-            })?,
-            totals,
-            custodian,
-            customers,
-            policy,
-            session: Mutex::new(session),
-        })
+        let signer = Arc::new(Signer { custodian: custodian.clone(), totals: totals.clone() });
+        let opener = Opener { directory: keyring.directory.clone(), user, signer, policy };
+        let home = Arc::new(opener.home(&client, genesis)?);
+        let ledgers = RwLock::new((Weak::new(), [home.clone()].into()));
+        let service = Self { home, user, keyring, custodian, totals, opener, ledgers };
+        service.ledgers(&service.keyring.snapshot()?)?;
+        Ok(service)
     }
 
-    /// Returns the session of the timeline that a node has named last.
-    pub(crate) fn session(&self) -> Arc<Session> {
-        let mut session = self.session.lock();
-        if let Some(timeline) = self.client.latest_timeline().filter(|it| *it != session.timeline) {
-            tracing::info!(timeline, "reading tokens and customers from the ledger's timeline");
-            self.customers.enter(timeline);
-            let genesis = session.prover.genesis().clone();
-            *session = Session::new(&self.client, genesis, self.policy.clone(), timeline);
+    /// Returns all ledgers by index, after it has opened those that are new or changed in `snapshot`.
+    pub(crate) fn ledgers(&self, snapshot: &Arc<Snapshot>) -> Result<Ledgers, StartError> {
+        let is_current = |(seen, _): &(Weak<Snapshot>, _)| seen.as_ptr() == Arc::as_ptr(snapshot);
+        if let Some(known) = Some(self.ledgers.read()).filter(|it| is_current(it)) {
+            return Ok(known.1.clone());
         }
-        session.clone()
+        let mut known = self.ledgers.write();
+        let mut ledgers = known.1.to_vec();
+        for entry in &snapshot.settings.ledgers {
+            match ledgers.iter_mut().find(|it| it.name() == Some(&entry.name)) {
+                Some(open) if open.entry.as_ref() == Some(entry) => {}
+                Some(open) => *open = Arc::new(self.opener.further(open.index, entry)?),
+                None => ledgers.push(Arc::new(self.opener.further(ledgers.len(), entry)?)),
+            }
+        }
+        ledgers.iter().filter(|_| ledgers.len() > 1).for_each(|it| it.watch.start(&it.client));
+        *known = (Arc::downgrade(snapshot), ledgers.into());
+        Ok(known.1.clone())
     }
 }

@@ -56,7 +56,13 @@ pub fn registration(chain: ChainId, access: Access, name: &str) -> Vec<Operation
             metadata: [("name".to_owned(), name.to_owned())].into(),
         },
     ];
-    let limit = Some(QUOTA_MAX);
-    operations.extend(LIFTED_QUOTAS.map(|resource| Operation::SetQuota { user, resource, limit }));
+    operations.extend(quotas(user));
     operations
+}
+
+/// Returns the operations with which an operator lifts the quotas of a manager's user.
+#[must_use]
+pub fn quotas(user: UserId) -> Vec<Operation> {
+    let limit = Some(QUOTA_MAX);
+    LIFTED_QUOTAS.map(|resource| Operation::SetQuota { user, resource, limit }).into()
 }

@@ -10,6 +10,7 @@ use kanjo_cli_devnet::load::{self, LoadOptions, Request, Source};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::process::Process;
 use kanjo_client::Client;
+use kanjo_types::Genesis;
 use kanjo_types::batch_signature::BATCH_MAX;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,12 +22,12 @@ const PER_REQUEST: usize = 2 * BATCH_MAX;
 
 /// A running ledger.
 pub struct Ledger {
-    // The processes end before their groups are removed.
-    cluster: Mutex<TestCluster>,
     groups: Vec<ControlGroup>,
-    /// The ids of each member's node and sentinel.
-    processes: Vec<Vec<u32>>,
-    leader: Client,
+    /// The ids of the processes in each of those: a member's node and sentinel, and relayers.
+    processes: Mutex<Vec<Vec<u32>>>,
+    pub genesis: Genesis,
+    pub leader: Client,
+    executors: Vec<Client>,
     orders: Mutex<Orders>,
     paid: AtomicU64,
     is_stopping: AtomicBool,
@@ -45,8 +46,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Ledger {
-    /// Starts the ledger `number` in `dir`, and creates its accounts. No quota applies yet.
-    pub fn start(args: &LedgersArgs, dir: &Path, number: usize) -> CliResult<Self> {
+    /// Starts the ledger `number` in `dir`, without accounts or a quota. Its cluster must be dropped
+    /// first, so that its groups are empty.
+    pub fn start(args: &LedgersArgs, dir: &Path, number: usize) -> CliResult<(Self, TestCluster)> {
         let name = |node| format!("kanjo-bench-{number}-{node}");
         let groups = (0..args.nodes).map(|it| ControlGroup::create(&args.control_group, &name(it)));
         let groups = groups.collect::<CliResult<Vec<_>>>()?;
@@ -63,9 +65,28 @@ impl Ledger {
         let name = cluster.leader()?;
         let leader = cluster.names().into_iter().zip(cluster.executors()).find(|it| it.0 == name);
         let (_, leader) = leader.ok_or_else(|| CliError::new("bench", "a ledger has no leader"))?;
-        let orders = Orders::create(&genesis, &leader, args.accounts.next_multiple_of(2))?.into();
-        let (paid, is_stopping) = Default::default();
-        Ok(Self { cluster: cluster.into(), groups, processes, leader, orders, paid, is_stopping })
+        let (orders, executors) = (Orders::new(&genesis)?.into(), cluster.executors());
+        let (paid, is_stopping, processes) =
+            (AtomicU64::new(0), AtomicBool::new(false), processes.into());
+        Ok((
+            Self { groups, processes, genesis, leader, executors, orders, paid, is_stopping },
+            cluster,
+        ))
+    }
+
+    pub fn orders(&self) -> MutexGuard<'_, Orders> {
+        lock(&self.orders)
+    }
+
+    /// Counts a relayer against the quota of the first member.
+    pub fn charge(&self, relayer: &Process) -> CliResult {
+        lock(&self.processes).iter_mut().take(1).for_each(|ids| ids.push(relayer.id()));
+        self.groups.iter().take(1).try_for_each(|group| group.add(relayer.id()))
+    }
+
+    /// Returns the number of its payments that other ledgers have not acknowledged.
+    pub fn in_transit(&self) -> CliResult<u64> {
+        Ok(self.leader.channels(None)?.channels.iter().map(|it| it.messages_in_transit).sum())
     }
 
     /// Limits each member to `percent` of a core, or lifts the limits.
@@ -80,8 +101,7 @@ impl Ledger {
         let outcome = load::run(&options, self, &|it| {
             self.paid.fetch_max(it.total, Ordering::Relaxed);
         })?;
-        let failed = |failure| Err(CliError::new("bench", format!("an order failed: {failure}")));
-        outcome.first_failure.map_or(Ok(()), failed)
+        outcome.require_success()
     }
 
     /// Makes [`saturate`](Self::saturate) return once its requests are answered.
@@ -91,25 +111,20 @@ impl Ledger {
 
     /// Reads the progress without a request, for which a node would keep the caller waiting.
     pub fn progress(&self) -> Progress {
-        let cpu = self.processes.iter().map(|ids| ids.iter().copied().map(process_cpu).sum());
+        let processes = lock(&self.processes);
+        let cpu = processes.iter().map(|ids| ids.iter().copied().map(process_cpu).sum());
         Progress { paid: self.paid.load(Ordering::Relaxed), cpu: cpu.collect() }
     }
 
     /// Returns the number of final blocks, and how many of them all members have indexed.
     pub fn blocks(&self) -> CliResult<(u64, u64)> {
         let (mut most, mut least) = (0, u64::MAX);
-        for client in lock(&self.cluster).executors() {
-            let sample = MetricsSample::fetch(&client)?;
+        for client in &self.executors {
+            let sample = MetricsSample::fetch(client)?;
             most = most.max(sample.blocks as u64);
             least = least.min((sample.blocks as u64).saturating_sub(sample.index_lag));
         }
         Ok((most, least))
-    }
-
-    /// Checks the balances and the fees, and that all members have the same tables.
-    pub fn check(&self) -> CliResult {
-        lock(&self.orders).check(&self.leader)?;
-        lock(&self.cluster).compare_table_roots().map(drop)
     }
 }
 
@@ -118,10 +133,6 @@ impl Source for Ledger {
         if self.is_stopping.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        Ok(lock(&self.orders).sign(Signing::Custodian, PER_REQUEST)?.pop().map(|it| Request {
-            bytes: it.bytes.into(),
-            transactions: it.transactions,
-            payments: it.payments,
-        }))
+        Ok(self.orders().sign(Signing::Custodian, PER_REQUEST)?.pop().map(Request::from))
     }
 }

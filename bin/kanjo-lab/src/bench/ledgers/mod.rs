@@ -3,6 +3,7 @@
 //! Ledgers that share a machine's cores slow each other down. So every member gets the same small
 //! CPU quota, which stands for a machine of its own, and most of the real machine stays idle.
 
+mod crossing;
 mod ledger;
 mod quota;
 
@@ -13,9 +14,10 @@ use kanjo_cli_devnet::load::{cores, on_threads};
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::format::{increase, per_second, percent, ratio_of};
+use kanjo_cli_kit::process::Process;
 use ledger::{Ledger, Progress};
 use serde::Serialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// All quotas together may take this share of the machine. The load generator needs some too.
@@ -24,14 +26,20 @@ const MACHINE_PERCENT_MAX: u64 = 60;
 const SATURATED_PERCENT: std::ops::RangeInclusive<u64> = 95..=105;
 /// The share of the new blocks that all members must have indexed, or the rate could not last.
 const INDEXED_PERCENT_MIN: u64 = 90;
+/// The share of the new orders by which those in transit may grow, for the same reason.
+const TRANSIT_GROWTH_PERCENT_MAX: u64 = 10;
 
 /// Options of `kanjo bench ledgers`.
 #[derive(Debug, Args)]
 pub struct LedgersArgs {
-    /// Numbers of ledgers. The others are compared with the first.
+    /// Numbers of ledgers. The others are compared with the first. Several are measured twice: with
+    /// payees on the payer's ledger, and with payees on any.
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_value = "1,4",
         value_parser = count(1, 64))]
     ledgers: Vec<usize>,
+    /// How often to go through all of them. The median counts.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = count(1, 99))]
+    rounds: usize,
     /// Members of each ledger's cluster. With a small quota, several take their leader for dead.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = count(1, 9))]
     nodes: usize,
@@ -53,7 +61,10 @@ pub struct LedgersArgs {
 /// The results of one ledger.
 #[derive(Serialize)]
 struct LedgerResult {
+    /// Its orders whose payees were credited.
     per_second: u64,
+    /// The growth of those in transit, as a share of the new ones.
+    transit_growth_percent: u64,
     /// The share of its quota that each member used.
     quota_percent: Vec<u64>,
     /// The blocks that all members indexed, as a share of those that became final meanwhile.
@@ -63,6 +74,8 @@ struct LedgerResult {
 /// The results with one number of ledgers.
 #[derive(Serialize)]
 struct Run {
+    /// Whether a payee is on any ledger.
+    crosses: bool,
     per_second: u64,
     ledgers: Vec<LedgerResult>,
 }
@@ -77,51 +90,101 @@ pub fn run(ctx: &Context, args: &LedgersArgs) -> CliResult {
         );
         return Err(CliError::usage(message).hint("lower --cpu-percent, --ledgers or --nodes"));
     }
-    let runs = args.ledgers.iter().map(|ledgers| measure(args, *ledgers));
+    let variants = args.ledgers.iter().flat_map(|&it| [(it, false), (it, true)]);
+    let variants = Vec::from_iter(variants.filter(|variant| *variant != (1, true)));
+    let runs = variants
+        .repeat(args.rounds)
+        .into_iter()
+        .map(|(count, crosses)| measure(args, count, crosses));
     let runs = runs.collect::<CliResult<Vec<_>>>()?;
     finish(ctx, &runs, &summary(args, &runs))
 }
 
-fn measure(args: &LedgersArgs, count: usize) -> CliResult<Run> {
-    let dir = scratch_dir()?;
-    let ledgers = (0..count).map(|number| Ledger::start(args, dir.path(), number));
-    let ledgers = ledgers.collect::<CliResult<Vec<_>>>()?;
-    ledgers.iter().try_for_each(|ledger| ledger.limit(Some(args.cpu_percent)))?;
-    // One thread saturates each ledger, and the last one observes them.
-    let results = on_threads(count + 1, count + 1, |number| match ledgers.get(number) {
-        Some(ledger) => ledger.saturate().map(|()| Vec::new()),
-        None => {
-            let results = observe(args, &ledgers);
-            ledgers.iter().for_each(Ledger::stop);
-            results
-        }
-    })?;
-    ledgers.iter().try_for_each(|ledger| ledger.limit(None).and_then(|()| ledger.check()))?;
-    let ledgers = Vec::from_iter(results.into_iter().flatten());
-    Ok(Run { per_second: ledgers.iter().map(|it| it.per_second).sum(), ledgers })
+/// Creates the dollars and the accounts. Returns the relayers.
+fn set_up(
+    args: &LedgersArgs,
+    ledgers: &[Ledger],
+    crosses: bool,
+    dir: &Path,
+) -> CliResult<Vec<Process>> {
+    let (accounts, homes) =
+        (args.accounts.next_multiple_of(2), if crosses { 1 } else { ledgers.len() });
+    for ledger in ledgers.iter().take(homes) {
+        let mut orders = ledger.orders();
+        orders.create_token(&ledger.leader)?;
+        orders.open_accounts(&ledger.leader, accounts, None)?;
+    }
+    let Some((home, joining)) = ledgers.split_first().filter(|_| crosses) else {
+        return Ok(Vec::new());
+    };
+    let relayers = crossing::join(ledgers, dir)?;
+    for ledger in joining {
+        ledger.orders().open_accounts(
+            &ledger.leader,
+            accounts,
+            Some((&home.orders(), &home.leader)),
+        )?;
+    }
+    pairs(ledgers).for_each(|(one, other)| one.orders().pay_into(&other.orders()));
+    crossing::await_arrivals(ledgers).map(|()| relayers)
 }
+
+fn pairs(ledgers: &[Ledger]) -> impl Iterator<Item = (&Ledger, &Ledger)> {
+    let all = ledgers.iter().flat_map(move |one| ledgers.iter().map(move |other| (one, other)));
+    all.filter(|(one, other)| !std::ptr::eq(*one, *other))
+}
+
+fn measure(args: &LedgersArgs, count: usize, crosses: bool) -> CliResult<Run> {
+    let dir = scratch_dir()?;
+    let started = (0..count).map(|number| Ledger::start(args, dir.path(), number));
+    let (ledgers, clusters): (Vec<_>, Vec<_>) = started.collect::<CliResult<_>>()?;
+    let _relayers = set_up(args, &ledgers, crosses, dir.path())?;
+    ledgers.iter().try_for_each(|ledger| ledger.limit(Some(args.cpu_percent)))?;
+    let results = std::thread::scope(|scope| {
+        let saturate = |number| ledgers.get(number).map_or(Ok(()), Ledger::saturate);
+        let load = scope.spawn(move || on_threads(count, count, saturate));
+        let results = observe(args, &ledgers);
+        ledgers.iter().for_each(Ledger::stop);
+        load.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(results)
+    })?;
+    ledgers.iter().try_for_each(|ledger| ledger.limit(None))?;
+    crossing::await_arrivals(&ledgers)?;
+    pairs(&ledgers).for_each(|(one, other)| one.orders().receive_from(&other.orders()));
+    for (ledger, cluster) in ledgers.iter().zip(&clusters) {
+        ledger.orders().check(&ledger.leader)?;
+        cluster.compare_table_roots()?;
+    }
+    Ok(Run { crosses, per_second: results.iter().map(|it| it.per_second).sum(), ledgers: results })
+}
+
+/// What a ledger shows on request: its blocks, and its payments in transit.
+type Backlog = ((u64, u64), u64);
 
 /// Measures all ledgers over the same interval, while all are under load.
 fn observe(args: &LedgersArgs, ledgers: &[Ledger]) -> CliResult<Vec<LedgerResult>> {
-    let duration = Duration::from_secs(args.seconds);
-    let blocks = || ledgers.iter().map(Ledger::blocks).collect::<CliResult<Vec<_>>>();
+    let (duration, count) = (Duration::from_secs(args.seconds), ledgers.len());
+    let backlog = |it: &Ledger| Ok((it.blocks()?, it.in_transit()?));
+    let backlogs =
+        || on_threads(count, count, |at| ledgers.get(at).map_or(Ok(Backlog::default()), backlog));
     let progress = || Vec::from_iter(ledgers.iter().map(Ledger::progress));
     std::thread::sleep(duration / 4);
-    let (blocks_before, before, start) = (blocks()?, progress(), Instant::now());
+    let (waiting, before, start) = (backlogs()?, progress(), Instant::now());
     std::thread::sleep(duration);
     let (after, elapsed) = (progress(), start.elapsed());
     let quota = (elapsed * args.cpu_percent as u32 / 100).as_secs_f64();
     let used = |(from, to): (&f64, &f64)| percent(increase(*from, *to), quota).round() as u64;
-    let indexed = blocks_before
-        .into_iter()
-        .zip(blocks()?)
-        .map(|(from, to)| ratio_of(100 * to.1.saturating_sub(from.1), to.0.saturating_sub(from.0)));
-    let result = |((from, to), indexed_percent): ((&Progress, &Progress), u64)| LedgerResult {
-        per_second: per_second(to.paid - from.paid, elapsed),
-        quota_percent: from.cpu.iter().zip(&to.cpu).map(used).collect(),
-        indexed_percent,
+    let result = |((from, to), (earlier, later)): ((&Progress, &Progress), (Backlog, Backlog))| {
+        let (paid, growth) = (to.paid - from.paid, later.1.saturating_sub(earlier.1));
+        let (blocks, indexed) =
+            (later.0.0.saturating_sub(earlier.0.0), later.0.1.saturating_sub(earlier.0.1));
+        LedgerResult {
+            per_second: per_second(paid.saturating_sub(growth), elapsed),
+            transit_growth_percent: ratio_of(100 * growth, paid),
+            quota_percent: from.cpu.iter().zip(&to.cpu).map(used).collect(),
+            indexed_percent: ratio_of(100 * indexed, blocks),
+        }
     };
-    Ok(before.iter().zip(&after).zip(indexed).map(result).collect())
+    Ok(before.iter().zip(&after).zip(waiting.into_iter().zip(backlogs()?)).map(result).collect())
 }
 
 impl Run {
@@ -138,12 +201,23 @@ impl LedgerResult {
 }
 
 fn summary(args: &LedgersArgs, runs: &[Run]) -> Section {
-    let first = runs.first().map_or(0, |run| run.per_second);
+    let median = |like: &Run| {
+        let alike = runs
+            .iter()
+            .filter(|it| (it.crosses, it.ledgers.len()) == (like.crosses, like.ledgers.len()));
+        let mut rates = Vec::from_iter(alike.map(|it| it.per_second));
+        rates.sort_unstable();
+        rates.get(rates.len() / 2).copied().unwrap_or_default()
+    };
+    let first = runs.first().map_or(0, median);
     let table = Table::new(runs)
         .count("ledgers", |run| run.ledgers.len() as u64)
+        .text("payees", |run| {
+            if run.crosses { "on any ledger" } else { "on the payer's" }.to_owned()
+        })
         .count("orders per second", |run| run.per_second)
-        .number("ratio", |run| {
-            let hundredths = ratio_of(100 * run.per_second, first);
+        .number("ratio of medians", |run| {
+            let hundredths = ratio_of(100 * median(run), first);
             format!("{}.{:02}", hundredths / 100, hundredths % 100)
         })
         .count("slowest ledger", |run| run.least(|it| it.per_second))
@@ -152,12 +226,14 @@ fn summary(args: &LedgersArgs, runs: &[Run]) -> Section {
     let all = || runs.iter().flat_map(|run| &run.ledgers);
     let is_saturated = all().all(|it| SATURATED_PERCENT.contains(&it.busiest_percent()));
     let keeps_up = all().all(|it| it.indexed_percent >= INDEXED_PERCENT_MIN);
-    Section::new("Ledgers whose customers do not pay each other")
+    let arrives = all().all(|it| it.transit_growth_percent <= TRANSIT_GROWTH_PERCENT_MAX);
+    Section::new("Orders that several ledgers carry together")
         .fact("nodes of each ledger", args.nodes.to_string())
         .fact("quota of each node", format!("{} % of a core", args.cpu_percent))
         .table(table)
         .check(is_saturated, "The busiest member of each ledger used its quota, to within 5 %")
         .check(keeps_up, "All members kept up with the blocks")
+        .check(arrives, "The relayers kept up with the payments")
 }
 
 #[cfg(test)]
@@ -171,6 +247,7 @@ mod tests {
         let args = LedgersArgs::from_arg_matches(&command.get_matches_from(["ledgers"])).unwrap();
         let ledger = |quota: [u64; 2], indexed_percent| LedgerResult {
             per_second: 500,
+            transit_growth_percent: 10,
             quota_percent: quota.into(),
             indexed_percent,
         };
@@ -179,8 +256,13 @@ mod tests {
             (ledger([94, 94], 100), false),
             (ledger([100, 106], 100), false),
             (ledger([100, 100], 89), false),
+            (LedgerResult { transit_growth_percent: 11, ..ledger([100, 100], 100) }, false),
         ] {
-            let run = Run { per_second: 1_000, ledgers: vec![ledger([100, 80], 100), other] };
+            let run = Run {
+                crosses: true,
+                per_second: 1_000,
+                ledgers: vec![ledger([100, 80], 100), other],
+            };
             assert_eq!(summary(&args, &[run]).passed(), counts);
         }
     }

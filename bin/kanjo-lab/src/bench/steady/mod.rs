@@ -112,9 +112,7 @@ fn kanjo(
         let meanwhile = increase(before.cpu, MetricsSample::fetch_when_idle(&client, &node)?.cpu);
         let start = Instant::now();
         let mut outcome = load::run(&options, requests.as_slice(), &|it| bar.inc(it.payments))?;
-        if let Some(failure) = &outcome.first_failure {
-            return Err(CliError::new("bench", format!("an order failed: {failure}")));
-        }
+        outcome.require_success()?;
         // Only a rate that includes the indexing and flushing afterwards could be kept up.
         let after = MetricsSample::fetch_when_idle(&client, &node)?;
         outcome.elapsed = start.elapsed() + Duration::from_secs_f64(meanwhile);

@@ -152,6 +152,7 @@ pub(super) fn token_of_operation(rows: &dyn Rows, operation: &Operation) -> Opti
         | Operation::Carry { .. }
         | Operation::Locate { .. }
         | Operation::JoinToken { .. }
+        | Operation::ShareUser { .. }
         | Operation::SendPackets { .. }
         | Operation::CreateWallet { .. }
         | Operation::CreateToken(_)

@@ -37,17 +37,26 @@ pub type PostingLabels = BTreeMap<u32, PostingLabel>;
 
 const UNAVAILABLE: PostingLabel = PostingLabel { label: None, is_unavailable: true };
 
+impl PaymentLabel {
+    /// Completes it with an `inherited` label. The labels of two authors are never mixed.
+    #[must_use]
+    pub fn over(self, mut inherited: Self) -> Self {
+        if self.namespace != inherited.namespace {
+            return self;
+        }
+        inherited.external_id = self.external_id.or(inherited.external_id);
+        inherited.category = self.category.or(inherited.category);
+        inherited.metadata.extend(self.metadata);
+        inherited
+    }
+}
+
 impl PostingLabel {
-    /// Completes `own` with this inherited label. The labels of two authors are never mixed.
+    /// Completes `own` with this inherited label.
     pub(super) fn under(self, own: Option<Arc<PaymentLabel>>) -> Self {
         let label = match (own, self.label) {
-            (Some(own), Some(inherited)) if own.namespace == inherited.namespace => {
-                let (own, mut merged) =
-                    (Arc::unwrap_or_clone(own), Arc::unwrap_or_clone(inherited));
-                merged.external_id = own.external_id.or(merged.external_id);
-                merged.category = own.category.or(merged.category);
-                merged.metadata.extend(own.metadata);
-                Some(Arc::new(merged))
+            (Some(own), Some(inherited)) => {
+                Some(Arc::new(Arc::unwrap_or_clone(own).over(Arc::unwrap_or_clone(inherited))))
             }
             (own, inherited) => own.or(inherited),
         };

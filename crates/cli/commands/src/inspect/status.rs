@@ -3,15 +3,16 @@
 use super::going_live;
 use clap::Args;
 use kanjo_api::Status;
+use kanjo_api::channels::ChannelView;
 use kanjo_api::cluster::ClusterStatus;
 use kanjo_api::health::{ClockStatus, ManagerStatus, Problem};
 use kanjo_cli_kit::connect::local_service;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::print_json;
-use kanjo_cli_kit::output::text::{bold, dim, green, grouped, red, utc};
+use kanjo_cli_kit::output::text::{bold, dim, green, group_digits, grouped, red, utc};
 use kanjo_cli_kit::say;
-use kanjo_client::Client;
+use kanjo_client::{Client, now_ms};
 use kanjo_types::protocol;
 use serde::Serialize;
 use serde_json::json;
@@ -41,6 +42,8 @@ struct Report<'a> {
     warnings: Option<&'a [Problem]>,
     /// The Wallets Managers that were set up from this home directory, and have run here.
     managers: &'a [ManagerReport],
+    /// The channels to the ledgers with which it shares tokens, if the credential may read them.
+    channels: Vec<ChannelView>,
 }
 
 #[derive(Serialize)]
@@ -100,6 +103,14 @@ pub fn status(ctx: &Context) -> CliResult {
     let managers = Vec::from_iter(managers);
     let report = Report {
         managers: &managers,
+        channels: status
+            .rows
+            .auxiliary
+            .get("channels")
+            .filter(|it| **it > 0)
+            .and_then(|_| client.channels(None).ok())
+            .unwrap_or_default()
+            .channels,
         status: &status,
         protocol: cluster.as_ref().map(|it| it.protocol),
         protocol_advice: cluster.as_ref().and_then(protocol_advice),
@@ -107,6 +118,7 @@ pub fn status(ctx: &Context) -> CliResult {
     };
     ctx.output(&report, || {
         print_status(&client, &report);
+        print_channels(&report.channels);
         managers.iter().for_each(ManagerReport::print);
         if let Some(warnings) = warnings.as_ref().filter(|it| !it.is_empty()) {
             say!();
@@ -181,6 +193,18 @@ fn print_status(client: &Client, report: &Report<'_>) {
         standing.map(|(name, count)| format!("{} {name}", grouped(*count))).collect();
     if !standing.is_empty() {
         say!("                {}", standing.join(", "));
+    }
+}
+
+fn print_channels(channels: &[ChannelView]) {
+    if !channels.is_empty() {
+        say!();
+        say!("{}", bold("Other ledgers"));
+    }
+    for it in channels {
+        let in_transit = group_digits(&it.in_transit.to_decimal(it.decimals));
+        let trouble = it.trouble(now_ms()).map(|it| format!("; {}", red(&it))).unwrap_or_default();
+        say!("  {:<13} {in_transit} {} in transit{trouble}", it.ledger, it.symbol);
     }
 }
 

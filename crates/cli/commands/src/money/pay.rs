@@ -3,13 +3,15 @@
 use super::value_date::ValueDateArgs;
 use crate::accounts::label::LabelArgs;
 use crate::accounts::wallet;
+use crate::zone_client::find_zone;
 use clap::Args;
 use kanjo_api::TokenView;
+use kanjo_api::payments::{MovementView, PaymentStatus};
 use kanjo_cli_kit::args::{ConditionArg, parse_amount_or_zero, parse_condition};
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::describe::Labels;
 use kanjo_cli_kit::dry_run::DryRunArgs;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::output::text::{TimeArg, bold, dim, group_digits, parse_when};
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::say;
@@ -17,8 +19,12 @@ use kanjo_cli_kit::submit::{SendOutcome, SignArgs, earlier_operations};
 use kanjo_client::now_ms;
 use kanjo_types::journal::Side;
 use kanjo_types::money::Condition;
-use kanjo_types::{Amount, Hash, Operation, TokenId, UserId, WalletId};
+use kanjo_types::{Amount, Hash, Operation, PaymentId, TokenId, UserId, WalletId};
 use serde_json::json;
+use std::time::{Duration, Instant};
+
+/// The longest wait for another ledger to credit a payment.
+const CREDIT_WAIT: Duration = Duration::from_secs(5);
 
 /// Options of `kanjo pay`.
 #[derive(Debug, Args)]
@@ -53,6 +59,9 @@ pub struct PaymentArgs {
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
     token: String,
+    /// The ledger that has the receiving wallet, if that is another one that shares the token.
+    #[arg(long, value_name = "NAME")]
+    to_ledger: Option<String>,
     /// Payment reference, at most 64 bytes. It is public and permanent: do not include personal
     /// data.
     #[arg(long, value_name = "TEXT", default_value = "")]
@@ -155,18 +164,22 @@ pub fn pay_with(
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
     let from = session.book.wallet(&args.from)?;
-    let to = session.book.wallet(&args.to)?;
+    let ledger = args.to_ledger.as_ref().map(|name| find_zone(&session, name)).transpose()?;
+    let book = ledger.as_ref().map(|it| ctx.home.book(it.peer)).transpose()?;
+    let to = book.as_ref().unwrap_or(&session.book).wallet(&args.to)?;
     let amount = parse_amount(&args.amount, token.decimals)?;
     let author = wallet::find(&session, from)?.owner;
     let reference = args.reference.clone();
     let mut operations =
         args.conditions.operations(&session, from, &token, amount, author, sign)?;
     operations.extend(args.date.operation());
+    operations.extend(ledger.as_ref().map(|it| Operation::Locate { wallet: to, ledger: it.id }));
     let position = u32::try_from(operations.len()).unwrap_or(u32::MAX);
     operations.push(Operation::Transfer { token: token.id, from, to, amount, reference });
     let signers = args.date.signers(ctx, &session, &token, vec![author], sign, mode)?;
     let operations = args.label.after_payment(operations, position, &signers)?;
     let Some(sent) = mode.send(ctx, &session, &signers, operations, sign)? else { return Ok(()) };
+    let is_pending = ledger.is_some() && await_credit(&session, &sent)?;
     let payee_token = payee_token(&session, &sent);
     let is_top_up =
         token.policy.fee.is_some_and(|it| it.treasury == Some(from)) && payee_token.is_none();
@@ -174,6 +187,7 @@ pub fn pay_with(
     let json = json!({
         "token": token.id, "symbol": token.symbol, "from": from, "to": to, "amount_minor": amount,
         "fee_minor": fee, "payee_token": payee_token, "value_date": args.date.value_date, "sent": sent,
+        "pending": is_pending,
     });
     ctx.output(&json, || {
         let money = |amount: Amount| {
@@ -181,15 +195,39 @@ pub fn pay_with(
         };
         let shown = money(amount);
         let from = session.wallet_label(from);
-        let to = session.wallet_label(to);
+        let to = ledger
+            .map_or_else(|| session.wallet_label(to), |it| format!("{} on {}", args.to, it.name));
         if matches!(sent, SendOutcome::Recorded { .. }) {
             let fee = fee.map_or_else(String::new, |fee| format!(", and a fee of {}", money(fee)));
             let other = payee_token.map(|it| format!(" in {}", Labels::of(&session).symbol(it)));
             let other = other.unwrap_or_default();
-            say!("Paid {} from {from} to {to}{other}{}{fee}.", bold(&shown), args.date.text());
+            let verb = if is_pending { "Sent" } else { "Paid" };
+            say!("{verb} {} from {from} to {to}{other}{}{fee}.", bold(&shown), args.date.text());
+        }
+        if is_pending {
+            say!("  It is not credited yet. Follow it with: kanjo payment show {}", sent.id());
         }
         say!("  {}", dim(&sent.summary()));
     })
+}
+
+/// Waits a moment for the payee's ledger, and returns whether the payment is still pending. Fails if
+/// it has come back.
+fn await_credit(session: &Session, sent: &SendOutcome) -> CliResult<bool> {
+    let SendOutcome::Recorded { id: transaction, .. } = *sent else { return Ok(false) };
+    let deadline = Instant::now() + CREDIT_WAIT;
+    while Instant::now() < deadline {
+        // The payment is final, so a failure to read it is not the command's failure.
+        match session.client.movement(PaymentId { transaction, posting: 0 }) {
+            Ok(MovementView { return_reason: Some(reason), .. }) => {
+                let message = format!("{} The money and the fee have come back.", reason.message());
+                return Err(CliError::new(reason.code(), message));
+            }
+            Ok(view) if view.status != PaymentStatus::Pending => return Ok(false),
+            _ => std::thread::sleep(Duration::from_millis(20)),
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the token that the payee has got, if that is another bank's. The payment is final, so a

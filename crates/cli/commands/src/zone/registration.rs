@@ -9,15 +9,15 @@ use kanjo_api::zones::ZoneTokenRole;
 use kanjo_cli_kit::context::{Context, Session};
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::files::read_genesis;
-use kanjo_cli_kit::governors::GovernArgs;
+use kanjo_cli_kit::governors::{GovernArgs, current_membership};
 use kanjo_cli_kit::output::text::{note, parse_duration};
 use kanjo_cli_kit::parse::millis;
 use kanjo_cli_kit::proven::untrusted;
 use kanjo_cli_kit::submit::{SignArgs, pick_signer, pick_signers, print_sent, send_cosigned};
-use kanjo_cli_kit::trust::{TrustArgs, link_to, proof_error};
+use kanjo_cli_kit::trust::TrustArgs;
 use kanjo_client::zones::{MIRROR_WALLETS_DEFAULT, ZonePair};
+use kanjo_proof::SignedHeader;
 use kanjo_proof::evidence::{Misbehaviour, Succession};
-use kanjo_proof::{ProofFile, SignedHeader};
 use kanjo_types::zone::client::{ClientRecord, ClientTrust, is_zone_name};
 use kanjo_types::{ClientId, Genesis, Membership, Operation, codec};
 use serde_json::json;
@@ -47,18 +47,7 @@ impl AnchorArgs {
     /// Returns the peer's proven current membership, and the height of its newest block.
     fn current(&self, ctx: &Context, genesis: &Genesis) -> CliResult<(Membership, u64)> {
         let peer = peer_session(ctx, genesis.chain_id(), self.peer.as_deref())?;
-        let text = peer.client.proof_of_block(peer.status.height)?;
-        let mut file = ProofFile::from_json(&text).map_err(untrusted)?;
-        if let Some(trusted) = self.trust.trusted_header() {
-            link_to(&peer.client, &mut file, trusted)?;
-        }
-        let at = file
-            .check_with_policy(genesis, &self.trust.policy())
-            .map_err(|it| proof_error(&it))?
-            .at;
-        let founders = Membership::from_genesis(genesis);
-        let found = Succession::between(&founders, &file.memberships, at.epoch, at.epoch);
-        Ok((found.ok_or_else(|| untrusted("the proof lacks its membership"))?.trusted, at.height))
+        current_membership(&peer, genesis, &self.trust.policy(), self.trust.trusted_header())
     }
 
     /// Applies the options to the defaults in `trust`.

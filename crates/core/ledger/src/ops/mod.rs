@@ -21,7 +21,7 @@ use crate::ops::books::{classify, define_category, import_entries, open_books};
 use crate::ops::bridge::apply_bridge;
 use crate::ops::carry::carry;
 use crate::ops::contract::apply_contract;
-use crate::ops::crossing::channel::{join_token, locate, open_channel};
+use crate::ops::crossing::channel::{join_token, locate, open_channel, share_user};
 use crate::ops::governance::account::{create_user, create_wallet, rotate_keys, set_quota};
 use crate::ops::governance::approval::{
     approve_action, expire_action, finish_action, order_action, reject_action,
@@ -209,6 +209,7 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::OpenChannel { token, ledger, daily_limit } => {
             open_channel(price(0)?, *token, *ledger, *daily_limit)
         }
+        Operation::ShareUser { token, user } => share_user(price(0)?, *token, *user),
         Operation::JoinToken { ledger, token, symbol, name, decimals, daily_limit } => {
             let description = TokenDescription { symbol, name, decimals: *decimals };
             join_token(price(2 * ROW_WRITTEN)?, *ledger, *token, description, *daily_limit)

@@ -146,7 +146,8 @@ pub struct ChannelRecord {
     /// To or from the home ledger: the credit outstanding that the other ledger has last reported.
     #[serde(rename = "credit_minor")]
     pub credit: Amount,
-    /// To the home ledger: the users that follow it.
+    /// To the home ledger: the users that follow it. From it: some of those that `share_user` has
+    /// named, which all of the token's channels carry.
     pub users: Vec<FollowedUser>,
 }
 

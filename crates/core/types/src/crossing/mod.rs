@@ -26,4 +26,4 @@ pub use channel::{
 };
 pub use packet::{ChannelPacketRecord, Credit, Message, PACKET_MESSAGES_MAX, PaidFee};
 pub use route::{RouteRecord, RouteSubject};
-pub use rules::{SharedRules, SharedUser, SharedWallet};
+pub use rules::{SHARED_USERS_MAX, SharedRules, SharedUser, SharedWallet};

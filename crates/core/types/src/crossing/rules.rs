@@ -13,8 +13,10 @@ use serde::{Deserialize, Serialize};
 
 /// The most wallets that the charter, the policy and an announced one can name.
 const WALLETS_MAX: usize = 6;
-/// The most users: the issuer, the holders of the roles, and the owners of those wallets.
-const USERS_MAX: usize = 1 + GRANTS_MAX * HOLDERS_MAX + WALLETS_MAX;
+/// Maximum number of users that are shared with a token although its rules do not name them.
+pub const SHARED_USERS_MAX: usize = 16;
+/// The most users: the issuer, the holders of the roles, the owners of those wallets, and these.
+const USERS_MAX: usize = 1 + GRANTS_MAX * HOLDERS_MAX + WALLETS_MAX + SHARED_USERS_MAX;
 
 /// A user whom the rules name. It has the same id and the same keys on every ledger.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
@@ -56,7 +58,7 @@ pub struct SharedRules {
     pub grants: Vec<Grant>,
     /// The freezes of the whole token.
     pub freezes: Vec<Freeze>,
-    /// The users that these name, in ascending order.
+    /// The users that these name, and those that are shared with it, in ascending order.
     pub users: Vec<SharedUser>,
     /// The wallets that these name, in ascending order.
     pub wallets: Vec<SharedWallet>,

@@ -133,6 +133,19 @@ pub enum PaymentRequestStatus {
     Expired,
 }
 
+impl PaymentRequestStatus {
+    /// Returns the result with which a payment of such a request fails, unless it is open.
+    #[must_use]
+    pub fn failure(self) -> Option<ResultCode> {
+        match self {
+            Self::Open => None,
+            Self::Paid => Some(ResultCode::PaymentRequestPaid),
+            Self::Cancelled => Some(ResultCode::PaymentRequestCancelled),
+            Self::Expired => Some(ResultCode::PaymentRequestExpired),
+        }
+    }
+}
+
 /// A request for one payment, which its payee has signed and anyone can pay once.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize, Serialize, Deserialize)]
 pub struct PaymentRequestRecord {

@@ -765,6 +765,14 @@ pub enum Operation {
         #[serde(rename = "daily_limit_minor")]
         daily_limit: Amount,
     },
+    /// Gives a user a copy on every ledger that has the token, as its officers have. The copy has
+    /// the same id, and its keys follow those here. Signed like `register_zone`, on the token's home.
+    ShareUser {
+        /// The token, which must have a channel.
+        token: TokenId,
+        /// The user, such as that of a Wallets Manager. A token has at most 16.
+        user: UserId,
+    },
     /// System operation: puts the block's messages for other ledgers into packets. It is the last
     /// transaction of every block that has any.
     SendPackets {

@@ -714,6 +714,14 @@ operations! {
         cost: Cost::Ordinary, has_dry_run: false,
     }
 
+    Self::ShareUser { .. } => {
+        checks: [],
+        names: |_| false, discloses: Disclosure::Nothing,
+        signing_kinds: [Kind::Other], spends: None, can_be_labelled: false,
+        creates: None, keys: Keys::None, proofs: 0, volatile: [],
+        cost: Cost::Ordinary, has_dry_run: false,
+    }
+
     Self::SendPackets { .. } => {
         checks: [SYSTEM_ONLY],
         names: |_| false, discloses: Disclosure::Nothing,

@@ -41,6 +41,7 @@ impl TransactionBody {
             | Operation::Locate { .. }
             | Operation::OpenChannel { .. }
             | Operation::JoinToken { .. }
+            | Operation::ShareUser { .. }
             | Operation::SendPackets { .. } => true,
             Operation::Require { condition } => is_new_condition(condition),
             Operation::ProposeBundle { conditions, .. } => conditions.iter().any(is_new_condition),

@@ -39,6 +39,7 @@ impl TermList {
 
     fn add_posting(&mut self, posting: &Posting) {
         self.add_payment(posting.from.party(), posting.to.party(), &posting.reference);
+        self.0.extend(posting.arrival().map(|it| Term::Original(it.origin.transaction).digest()));
         match (posting.counts_against(), posting.item) {
             (Some(payment), _) => self.add(Term::Original(payment.transaction)),
             (_, Some(item)) if row_of_item(item).is_some() => self.add(Term::Item(item)),

@@ -37,7 +37,7 @@ use kanjo_types::journal::{Item, PostingKind};
 use kanjo_types::record::RowKey;
 use kanjo_types::record::auxiliary::{PendingRecord, PendingStatus};
 use kanjo_types::stored::Location;
-use kanjo_types::{Amount, Hash, Record, Table, TokenId, UserId, WalletId, protocol};
+use kanjo_types::{Amount, Hash, PaymentId, Record, Table, TokenId, UserId, WalletId, protocol};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -623,6 +623,22 @@ impl TransactionReader<'_> {
             last = Some(Place { item, posting: 0 });
         }
         Ok((drafts, last))
+    }
+}
+
+impl TransactionReader<'_> {
+    /// Returns the credit whose debit on another ledger has the id `origin`, if it has arrived.
+    pub fn credit_of(&mut self, origin: PaymentId) -> Result<Option<MovementDraft>, ScanError> {
+        let bounds = Bounds::new(self.reader, &(0..u64::MAX), None)?;
+        let mut scan = TermScan::new(self.reader, &[Term::Original(origin.transaction)], bounds);
+        let is_it = |it: &Movement<'_>| it.posting.arrival().is_some_and(|it| it.origin == origin);
+        while let Some((_, transaction)) = scan.next(self)? {
+            let Some(transaction) = transaction else { continue };
+            if let Some(movement) = transaction.movements().find(is_it) {
+                return Ok(self.draft(&transaction, movement)?);
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -730,6 +730,7 @@ fn example_path(path: &str, ledger: &TestLedger, payment: &SignedTransaction) ->
         }
         "/v1/schedules" => format!("?ids={}", kanjo_types::ScheduleId([1; 16])),
         "/v1/transaction-movements" => "?at=1-0".to_owned(),
+        "/v1/debits" | "/v1/credits" => format!("?ids={id}-0"),
         "/v1/wallet-owners" => format!("?wallets={wallet}"),
         "/v1/shared-settings" => format!("?user={}", ledger.users[0]),
         "/v1/feed/search" => "?terms=1,2".to_owned(),

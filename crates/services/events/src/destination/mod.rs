@@ -140,6 +140,15 @@ impl Destination {
         &self.origin
     }
 
+    /// Makes a webhook's message ids start with `prefix`, which tells them from another ledger's.
+    #[must_use]
+    pub fn with_id_prefix(mut self, prefix: String) -> Self {
+        if let Protocol::Webhook(webhook) = &mut self.protocol {
+            webhook.id_prefix = prefix;
+        }
+        self
+    }
+
     pub(crate) fn discipline(&self) -> Discipline {
         self.discipline
     }

@@ -26,6 +26,7 @@ pub(super) struct Webhook {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
     url: Uri,
     signer: Signer,
+    pub id_prefix: String,
 }
 
 impl Webhook {
@@ -41,7 +42,7 @@ impl Webhook {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .build(tls.https_or_http().enable_http1().wrap_connector(connector));
-        Ok(Self { client, url, signer })
+        Ok(Self { client, url, signer, id_prefix: String::new() })
     }
 
     pub(super) async fn send(&self, messages: &[Message]) -> Result<(), Failure> {
@@ -64,7 +65,8 @@ impl Webhook {
 
     /// Builds one attempt. Each has a new timestamp, because receivers refuse old ones.
     fn request(&self, message: &Message) -> Result<Request<Full<Bytes>>, Failure> {
-        let (id, time_s) = (message.id(), jiff::Timestamp::now().as_second());
+        let id = format!("{}{}", self.id_prefix, message.id());
+        let time_s = jiff::Timestamp::now().as_second();
         let signature = self.signer.sign(&id, time_s, &message.body)?;
         let request = Request::post(&self.url)
             .header(header::CONTENT_TYPE, "application/json")

@@ -10,6 +10,9 @@
 
 mod orders;
 mod reader;
+mod supply;
+
+pub use supply::{SupplyReport, TokenSupply, check_supply};
 
 use kanjo_client::{Client, ClientError};
 use kanjo_proof::{ProofError, TrustPolicy};

@@ -177,6 +177,10 @@ impl Manager {
         // The reasons of other officers are not the application's to read.
         let is_own = record.maker == self.user && (customer.is_some() || part.is_some());
         let token = self.token_of(*token)?;
+        let mut payment = part.map(|it| it.payment);
+        if let Some(credit) = payment.filter(|_| self.has_several_ledgers()) {
+            payment = self.movement(credit)?.map(|it| it.id).or(payment);
+        }
         Ok(is_own.then(|| Action {
             id: record.id,
             kind,
@@ -187,7 +191,7 @@ impl Manager {
                 ActionStatus::Expired => ActionState::Expired,
             },
             customer,
-            payment: part.map(|it| it.payment),
+            payment,
             amount: part.and_then(|it| it.amount).map(|it| Decimal::new(it, token.decimals)),
             token: token.symbol,
             reason: record.reason.code,
@@ -293,7 +297,7 @@ pub(super) async fn chargeback(command: Command<NewChargeback>) -> Result<Respon
         let NewChargeback { payment, amount, reason: code, reference } = request;
         let unknown = || problem::unknown_value("payment", "payment", &payment.to_string());
         manager.current_payment(payment)?.ok_or_else(unknown)?;
-        let paid = manager.paid(payment)?;
+        let paid = manager.paid(payment, "payment")?;
         let paid =
             paid.ok_or_else(|| problem::certain_failure(ResultCode::NotReversible, "payment"))?;
         let token = manager.token_of(paid.token)?;
@@ -321,7 +325,7 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(id): Path<ActionId>,
 ) -> Result<Json<Action>> {
-    api.blocking(move |manager| {
+    api.routed(move |manager| {
         let row = problem::optional(manager.node()?.record(Table::Actions, RowKey::item(id.0)))?;
         let record = row.and_then(|it| as_action(it.record));
         let action = record.map_or(Ok(None), |record| manager.action(*record))?;

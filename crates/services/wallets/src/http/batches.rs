@@ -8,12 +8,12 @@ use super::splits::{NewSplit, plan_split};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::plan::Plan;
-use crate::problem::Result;
+use crate::problem::{self, Result};
 use axum::response::Response;
 use kanjo_api::schema;
 use kanjo_http::ApiError;
 use kanjo_types::invariant::guaranteed;
-use kanjo_types::{Operation, TransactionId};
+use kanjo_types::{Operation, ResultCode, TransactionId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::ToSchema;
@@ -138,7 +138,15 @@ fn plan_batch(manager: &Manager, rights: Rights, request: NewBatch) -> Result<Pl
         return Err(ApiError::bad_request(detail, &field));
     }
     let plans = request.items.into_iter().enumerate().map(|(at, it)| it.plan(manager, rights, at));
-    Plan::join(plans.collect::<Result<_>>()?, "items")
+    let plans = plans.collect::<Result<Vec<_>>>()?;
+    let is_several = plans.len() > 1;
+    let plan = Plan::join(plans, "items")?;
+    if is_several && manager.crosses(&plan.operations)? {
+        let detail = "A batch is all or nothing, but this one has wallets on several ledgers, each of \
+            which may refuse its part. Make a request for each item.";
+        return Err(problem::invalid(ResultCode::OtherLedger.code(), detail, "items"));
+    }
+    Ok(plan)
 }
 
 /// Makes several payments, top-ups, withdrawals, refunds and splits, all or none. If one fails, the

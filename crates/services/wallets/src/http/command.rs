@@ -7,6 +7,7 @@ use super::{Api, finish};
 use crate::batcher::{Order, Submission};
 use crate::directory::client_of;
 use crate::idempotency::{Intent, Receipt};
+use crate::ledgers::HOME;
 use crate::manager::{Manager, Mode};
 use crate::parties::{Party, PartyKind};
 use crate::plan::Plan;
@@ -160,18 +161,26 @@ impl<T: RequestBody> Command<T> {
         self.intent.client.clone()
     }
 
+    pub(super) fn intent(&self) -> Intent {
+        self.intent.clone()
+    }
+
     /// Returns what [`Command::run`] would do now, without signing.
     pub(super) async fn dry_run<P: Into<Plan>>(
         self,
-        plan: impl FnOnce(&Manager, Rights, T) -> Result<P> + Send + 'static,
+        plan: impl Fn(&Manager, Rights, T) -> Result<P> + Send + 'static,
     ) -> Result<Json<DryRun>> {
         let Self { api, may_fund, intent: Intent { client, .. }, label_kind, body } = self;
-        api.blocking(move |manager| {
-            if let Some(problem) = manager.duplicate(label_kind, &body.external_ids(), |_| true)? {
+        api.routed(move |manager| {
+            let plan = plan(manager, Rights::of(manager, &client, may_fund), body.clone());
+            let is_elsewhere = manager.anchor.get().is_some_and(|it| *it != manager.ledger.index);
+            if !is_elsewhere
+                && let Some(problem) =
+                    manager.duplicate(label_kind, &body.external_ids(), |_| true)?
+            {
                 return Err(problem.into());
             }
-            let plan = plan(manager, Rights::of(manager, &client, may_fund), body)?;
-            manager.dry_run(&client, plan.into()).map(Json)
+            manager.dry_run(&client, plan?.into()).map(Json)
         })
         .await
     }
@@ -204,7 +213,7 @@ impl<T: RequestBody> Command<T> {
         // It runs to its end even if the client hangs up.
         Uncancellable::new(async move {
             let _admitted = admitted;
-            let session = execution.command.api.service.session();
+            let session = execution.command.api.service.home.session();
             match execution.clone().attempt().await {
                 // It had no effect, because it was planned before a restore of the ledger.
                 Err(error) if error.body.code == LEDGER_UNAVAILABLE && session.has_ended() => {
@@ -242,32 +251,48 @@ impl<T: RequestBody> Execution<T> {
     async fn attempt(self: Arc<Self>) -> Result<Response> {
         let (api, own) = (self.command.api.clone(), self.clone());
         let manager = Manager::new(&api.service, Mode::Cached)?;
-        let submitted = match cached_or_blocking(manager, move |it| own.prepare(it)).await {
-            // No response must say that nothing happened.
-            Ok(order) => Ok(api
-                .service
-                .batcher
-                .submit(order)
-                .await
-                .unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)))),
-            Err(error) => Err(error),
+        let prepare = move |it: &Manager| it.routed(|it| own.prepare(it));
+        let order = match cached_or_blocking(manager.on(HOME), prepare).await {
+            Ok(order) => order,
+            Err(error) => return self.conclude_blocking(manager, Err(error)).await,
         };
-        match submitted {
-            Ok(submission) if submission.has_succeeded() => {
-                let manager = Manager::of(&api.service, &submission.order, Mode::Cached);
-                let (id, receipt) = (submission.id, submission.into_receipt()?);
-                let rendered = cached_or_blocking(manager, move |it| (self.render)(it, &receipt));
-                rendered.await.map_err(|error| after_success(id, error))
-            }
-            submitted => {
-                let manager = match &submitted {
-                    Ok(submission) => Manager::of(&api.service, &submission.order, Mode::Blocking),
-                    Err(_) => Manager::new(&api.service, Mode::Blocking)?,
-                };
-                finish(tokio::task::spawn_blocking(move || self.conclude(&manager, submitted)))
-                    .await
-            }
+        let manager = manager.of(&order);
+        let returns = manager.ledger.watch.sight().returns();
+        // No response must say that nothing happened.
+        let submission = manager.ledger.batcher.submit(order).await;
+        let submission =
+            submission.unwrap_or_else(|error| std::panic::resume_unwind(Box::new(error)));
+        if !submission.has_succeeded() {
+            return self.conclude_blocking(manager, Ok(submission)).await;
         }
+        let mut receipt = submission.into_receipt()?;
+        manager.await_credits(&mut receipt, returns).await;
+        let id = receipt.id;
+        let rendered = cached_or_blocking(manager, move |it| self.respond_to(it, &receipt));
+        rendered.await.map_err(|error| after_success(id, error))
+    }
+
+    /// Describes a transaction that has succeeded, and says if its payees have not been credited.
+    fn respond_to(&self, manager: &Manager, receipt: &Receipt) -> Result<Response> {
+        if !manager.has_several_ledgers() {
+            return (self.render)(manager, receipt);
+        }
+        let (receipt, status) = match manager.delivered(receipt) {
+            Err(returned) if returned.body.status == 422 => return Ok(returned.into_response()),
+            delivered => delivered?,
+        };
+        let mut response = (self.render)(manager, &receipt)?;
+        *response.status_mut() = status.unwrap_or(response.status());
+        Ok(response)
+    }
+
+    async fn conclude_blocking(
+        self: Arc<Self>,
+        manager: Manager,
+        submitted: Result<Submission>,
+    ) -> Result<Response> {
+        finish(tokio::task::spawn_blocking(move || self.conclude(&manager.blocking(), submitted)))
+            .await
     }
 
     fn prepare(&self, manager: &Manager) -> Result<Order> {
@@ -280,20 +305,25 @@ impl<T: RequestBody> Execution<T> {
     fn conclude(&self, manager: &Manager, submitted: Result<Submission>) -> Result<Response> {
         let Command { intent, label_kind, body, .. } = &self.command;
         let external_ids = body.external_ids();
+        let is_planned = submitted.is_ok();
         let receipt = match manager.conclude(intent, submitted) {
             // The first request may have used up a limit, ended a hold or closed a wallet.
             Err(error) if may_hide_duplicate(&error.body) => {
-                let duplicate = manager.duplicate(*label_kind, &external_ids, |_| true)?;
+                let find = |it: &Manager| it.duplicate(*label_kind, &external_ids, |_| true);
+                let duplicate = if is_planned { find(manager) } else { manager.anywhere(find) }?;
                 return Err(duplicate.map_or(error, ApiError::from));
             }
             receipt => receipt?,
         };
+        let manager = &manager.on(receipt.ledger);
         let response = match receipt.failure.clone() {
             Some(failure) => {
                 let ids = (*label_kind, &external_ids[..]);
                 ApiError::from(manager.explain::<T>(&receipt, failure, ids)?).into_response()
             }
-            None => (self.render)(manager, &receipt).map_err(|it| after_success(receipt.id, it))?,
+            None => {
+                self.respond_to(manager, &receipt).map_err(|it| after_success(receipt.id, it))?
+            }
         };
         let replayed = receipt.is_replayed.then_some([(REPLAYED_HEADER, "true")]);
         Ok((replayed, response).into_response())

@@ -2,9 +2,11 @@
 
 use super::command::{Command, RequestBody};
 use super::fields::{Decimal, Label, NoFields, SignedDecimal, labelled_request};
+use super::pages::Page;
 use super::payee_names::Name;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
+use crate::ledgers::HOME;
 use crate::manager::Manager;
 use crate::parties::{Party, check_external_id, creation};
 use crate::plan::Plan;
@@ -198,6 +200,23 @@ impl Manager {
         tokens.iter().map(|token| Ok(self.token_of(*token)?.symbol)).collect()
     }
 
+    /// Returns a page of this ledger's customers.
+    fn customers(&self, query: &CustomerQuery, cursor: Option<String>) -> Result<Page<Customer>> {
+        let (external_id, category) = (query.external_id.clone(), query.category.clone());
+        let (own, limit) = (Some(self.user), query.limit.or(Some(PAGE_DEFAULT)));
+        let query =
+            AccountQuery { external_id, category, cursor, limit, namespace: own, parent: own };
+        let page = self.node()?.users(&query).map_err(problem::of_query)?;
+        let mut customers = Vec::new();
+        for user in page.users {
+            // The manager's user may also have registered users who hold their own keys.
+            if self.as_customer(&user)?.is_some() {
+                customers.push(self.customer_view(user.id, user.label));
+            }
+        }
+        Ok((customers, page.next_cursor))
+    }
+
     /// Returns the present balances of a wallet.
     pub(super) fn balances(&self, wallet: WalletId) -> Result<Vec<Balance>> {
         let balance = |view: BalanceView| Balance {
@@ -220,7 +239,7 @@ impl Manager {
     request_body = NewCustomer, responses((status = 200, description = "The customer.", body = Customer)))]
 pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
     let name = command.body.payee_name.as_ref().map(Name::opening).transpose()?;
-    let (client, committed) = (command.client(), name.clone());
+    let (client, intent, committed) = (command.client(), command.intent(), name.clone());
     let plan = move |manager: &Manager, _, request: NewCustomer| {
         request.external_id.as_deref().map_or(Ok(()), check_external_id)?;
         if committed.is_some() {
@@ -231,6 +250,11 @@ pub(super) async fn create(command: Command<NewCustomer>) -> Result<Response> {
         let key = manager.snapshot.settings.newest_key();
         let label = |target| request.label().on(target);
         let banks = manager.named_banks()?;
+        // The token of a bank is on one ledger.
+        if manager.has_several_ledgers() && manager.anchor.get().is_none() && banks.is_empty() {
+            let ledger = manager.on(HOME).place(&intent, request.external_id.as_deref())?;
+            manager.settle_on(ledger, "external_id")?;
+        }
         let operations = creation(manager.chain, key, number, label, committed.as_ref(), banks);
         Ok(Plan::assessed(operations, Kind::Label, None))
     };
@@ -332,7 +356,7 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<CustomerDetails>> {
-    api.blocking(move |manager| {
+    api.routed(move |manager| {
         let unknown = || problem::unknown_value("customer", "customer", &path.customer);
         let wallet = manager.customer(&path.customer, "customer")?.1.wallet;
         let account = manager.owner_of(wallet)?.ok_or_else(unknown)?;
@@ -350,19 +374,10 @@ pub(super) async fn list(
     Query(query): Query<CustomerQuery>,
 ) -> Result<Json<CustomerPage>> {
     api.blocking(move |manager| {
-        let CustomerQuery { external_id, category, cursor, limit } = query;
-        let (own, limit) = (Some(manager.user), limit.or(Some(PAGE_DEFAULT)));
-        let query =
-            AccountQuery { external_id, category, cursor, limit, namespace: own, parent: own };
-        let page = manager.node()?.users(&query).map_err(problem::of_query)?;
-        let mut customers = Vec::new();
-        for user in page.users {
-            // The manager's user may also have registered users who hold their own keys.
-            if manager.as_customer(&user)?.is_some() {
-                customers.push(manager.customer_view(user.id, user.label));
-            }
-        }
-        Ok(Json(CustomerPage { customers, next_cursor: page.next_cursor }))
+        let fetch = |it: &Manager, cursor| it.customers(&query, cursor);
+        let (customers, next_cursor) =
+            manager.chained(query.cursor.as_deref(), |it| !it.is_empty(), fetch)?;
+        Ok(Json(CustomerPage { customers, next_cursor }))
     })
     .await
 }
@@ -374,7 +389,7 @@ pub(super) async fn balances(
     State(api): State<Arc<Api>>,
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<Balances>> {
-    api.blocking(move |manager| {
+    api.routed(move |manager| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
         Ok(Json(Balances { balances: manager.balances(wallet)? }))
     })

@@ -1,21 +1,25 @@
 //! The latest attempts of a webhook, and the replay of what it has parked.
 
+use super::cursors::LedgerEventId;
 use super::webhooks::{WebhookPath, unusable};
 use super::{Api, finish};
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
-use kanjo_api::events::EventId;
 use kanjo_events::{AttemptRecord, ParkedEvent};
 use kanjo_http::ApiError;
 use kanjo_http::extract::{Path, Query};
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 use utoipa::{IntoParams, ToSchema};
 
+/// Number of attempts that are listed.
+const ATTEMPTS_LISTED: usize = 200;
 /// Number of parked events in a page.
 const PAGE_SIZE: usize = 100;
 
@@ -23,7 +27,7 @@ const PAGE_SIZE: usize = 100;
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Delivery {
     /// The event.
-    event: EventId,
+    event: LedgerEventId,
     /// Its type.
     #[serde(rename = "type")]
     #[schema(examples("payment.succeeded"))]
@@ -40,7 +44,7 @@ pub(super) struct DeliveryList {
     /// The attempts.
     deliveries: Vec<Delivery>,
     /// Pass as `cursor` to get the next page; null on the last.
-    next_cursor: Option<EventId>,
+    next_cursor: Option<LedgerEventId>,
 }
 
 /// The result of a request to replay.
@@ -55,7 +59,7 @@ pub(super) struct Replay {
 #[into_params(parameter_in = Query)]
 pub(super) struct ParkedQuery {
     /// The `next_cursor` of the previous page.
-    cursor: Option<EventId>,
+    cursor: Option<LedgerEventId>,
 }
 
 /// The events to replay.
@@ -63,7 +67,7 @@ pub(super) struct ParkedQuery {
 #[into_params(parameter_in = Query)]
 pub(super) struct ReplayQuery {
     /// Only this event; by default all that are parked.
-    event: Option<EventId>,
+    event: Option<LedgerEventId>,
 }
 
 /// Lists the latest 200 attempts of a webhook, newest first.
@@ -73,13 +77,15 @@ pub(super) async fn deliveries(
     State(api): State<Arc<Api>>,
     Path(path): Path<WebhookPath>,
 ) -> Result<Json<DeliveryList>> {
-    let describe = |AttemptRecord { event, kind, time_ms, failure }| Delivery {
-        event,
-        kind,
-        time_ms,
-        failure,
-    };
-    let deliveries = api.webhook(&path)?.1.attempts().into_iter().map(describe).collect();
+    let mut deliveries = Vec::new();
+    for (lane, monitor) in api.lanes(&path)? {
+        for AttemptRecord { event, kind, time_ms, failure } in monitor.attempts() {
+            let event = LedgerEventId::new(lane.ledger.as_deref(), event);
+            deliveries.push(Delivery { event, kind, time_ms, failure });
+        }
+    }
+    deliveries.sort_by_key(|it| Reverse(it.time_ms));
+    deliveries.truncate(ATTEMPTS_LISTED);
     Ok(Json(DeliveryList { deliveries, next_cursor: None }))
 }
 
@@ -92,21 +98,28 @@ pub(super) async fn parked(
     Path(path): Path<WebhookPath>,
     Query(query): Query<ParkedQuery>,
 ) -> Result<Json<DeliveryList>> {
-    let store = api.webhook(&path)?.0.parked();
+    let lanes = api.lanes(&path)?;
     finish(spawn_blocking(move || {
-        let ids = store.ids().map_err(unusable)?;
-        let start = query.cursor.map_or(Bound::Unbounded, Bound::Excluded);
-        let page: Vec<_> = ids.range((start, Bound::Unbounded)).take(PAGE_SIZE).copied().collect();
-        let mut deliveries = Vec::new();
-        for id in &page {
-            let Some(ParkedEvent { event, kind, time_ms, failure, .. }) =
-                store.get(*id).map_err(unusable)?
-            else {
-                continue;
-            };
-            deliveries.push(Delivery { event, kind, time_ms, failure: Some(failure) });
+        let mut all = BTreeMap::new();
+        for (lane, _) in &lanes {
+            let ids = lane.parked().ids().map_err(unusable)?.into_iter();
+            all.extend(ids.map(|id| (LedgerEventId::new(lane.ledger.as_deref(), id), lane)));
         }
-        let next_cursor = page.last().filter(|it| Some(*it) != ids.last()).copied();
+        let start = query.cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        let page: Vec<_> = all.range((start, Bound::Unbounded)).take(PAGE_SIZE).collect();
+        let mut deliveries = Vec::new();
+        for &(event, lane) in &page {
+            let found = lane.parked().get(event.id).map_err(unusable)?;
+            let Some(ParkedEvent { kind, time_ms, failure, .. }) = found else { continue };
+            deliveries.push(Delivery {
+                event: event.clone(),
+                kind,
+                time_ms,
+                failure: Some(failure),
+            });
+        }
+        let next_cursor =
+            page.last().map(|it| it.0).filter(|it| Some(*it) != all.keys().next_back()).cloned();
         Ok(Json(DeliveryList { deliveries, next_cursor }))
     }))
     .await
@@ -127,8 +140,12 @@ pub(super) async fn replay(
     if !matches!(&*body, b"" | b"{}") {
         return Err(ApiError::bad_request("Send no body; name an event as ?event=ID.", "body"));
     }
-    let store = api.webhook(&path)?.0.parked();
-    match (finish(spawn_blocking(move || store.replay(event))).await.map_err(unusable)?, event) {
+    let (mut lanes, id) = (api.lanes(&path)?, event.as_ref().map(|it| it.id));
+    lanes.retain(|(lane, _)| event.as_ref().is_none_or(|it| it.ledger == lane.ledger));
+    let request = move || {
+        lanes.iter().map(|it| it.0.parked().replay(id)).sum::<std::result::Result<usize, _>>()
+    };
+    match (finish(spawn_blocking(request)).await.map_err(unusable)?, event) {
         (0, Some(event)) => {
             Err(problem::unknown_value("parked event", "event", &event.to_string()))
         }

@@ -14,6 +14,7 @@ use super::payments::{NewPayment, plan_payment};
 use super::refunds::{NewRefund, plan_refund};
 use super::splits::{NewSplit, plan_split};
 use crate::batcher::lookup_in;
+use crate::ledgers::payees;
 use crate::manager::Manager;
 use crate::parties::Party;
 use crate::plan::Plan;
@@ -22,8 +23,7 @@ use axum::Json;
 use kanjo_api::dry_run::{DryRunMovement, DryRunRequest};
 use kanjo_api::schema;
 use kanjo_client::ClientError;
-use kanjo_types::transaction::{Refund, Reserve, Split};
-use kanjo_types::{Operation, ResultCode, WalletId};
+use kanjo_types::ResultCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -59,21 +59,9 @@ pub(super) struct DryRun {
     message: String,
     /// Its movements. If it would fail, none is made, and the list ends with the one that failed.
     movements: Vec<Movement>,
-    /// False if it pays a wallet that the manager does not hold, or at another bank. A payee may
-    /// then still be frozen, closed, not approved or at its balance limit, and a bank at its limit.
+    /// False if it pays a wallet that the manager does not hold, at another bank or on another
+    /// ledger. A payee may then still be frozen, closed, not approved or at its balance limit, and a bank at its limit.
     is_complete: bool,
-}
-
-/// Returns the wallets that an operation of a dry run pays.
-fn payees(operation: &Operation) -> Vec<WalletId> {
-    if let Operation::Transfer { to, .. }
-    | Operation::Reserve(Reserve { to, .. })
-    | Operation::Refund(Refund { to, .. }) = operation
-    {
-        return vec![*to];
-    }
-    let Operation::Split(Split { parts, .. }) = operation else { return Vec::new() };
-    parts.iter().map(|part| part.to).collect()
 }
 
 impl Manager {
@@ -98,7 +86,7 @@ impl Manager {
         let node = self.node()?;
         let complete = are_own.then(|| node.dry_run(&request));
         let complete = complete.filter(|it| !it.as_ref().is_ok_and(crosses_banks));
-        let is_complete = complete.is_some();
+        let is_complete = complete.is_some() && !self.crosses(&request.operations)?;
         let tried = complete.unwrap_or_else(|| node.restricted_dry_run(&request));
         let tried = tried.map_err(|error| match error {
             // The field would be one of the transaction, not of the request.

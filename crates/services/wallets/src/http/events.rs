@@ -8,23 +8,26 @@
 //! - An event is about at least one customer or the treasury.
 
 use super::Api;
+use super::cursors::{EventCursor, LedgerEventId};
 use super::customers::{Balance, CustomerDetails};
 use super::holds::HoldDetails;
 use super::movements::{PaymentDetails, wallets_of};
 use super::payment_requests::PaymentRequest;
 use super::schedules::Schedule;
+use crate::ledgers::{HOME, Ledger};
 use crate::manager::{Manager, Mode};
 use crate::parties::Party;
 use crate::problem::{self, Result};
 use crate::service::Service;
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::events::{Event as NodeEvent, EventId, EventObjects, EventType};
+use kanjo_api::events::{Event as NodeEvent, EventObjects, EventType};
 use kanjo_api::payments::{MovementKind, MovementView};
 use kanjo_api::{PAGE_MAX, schema};
 use kanjo_client::EventQuery;
-use kanjo_events::{Failure, Message, Restored, Translator, TypePattern};
+use kanjo_events::{Failure, Message, NoticeMaker, Translator, TypePattern};
 use kanjo_http::extract::Query;
+use kanjo_types::journal::PostingKind;
 use kanjo_types::record::auxiliary::PaymentRequestStatus;
 use kanjo_types::{ResultCode, TransactionId, WalletId};
 use serde::{Deserialize, Serialize};
@@ -69,8 +72,8 @@ fn type_schema() -> Object {
 /// customer and its balances, which are as they were when the event was read.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Event {
-    /// Resume after it, and use it to recognise a repeated delivery.
-    id: EventId,
+    /// Use it to recognise a repeated delivery. With one ledger, you can also resume after it.
+    id: LedgerEventId,
     #[serde(rename = "type")]
     #[schema(schema_with = type_schema)]
     kind: String,
@@ -122,7 +125,7 @@ struct Notification<'a, T> {
 #[derive(Serialize, ToSchema)]
 pub(super) struct RestoreNotice {
     /// It is the same if the notice is repeated.
-    id: EventId,
+    id: LedgerEventId,
     /// Always `ledger.restored`.
     #[serde(rename = "type")]
     #[schema(pattern = "^ledger[.]restored$")]
@@ -132,7 +135,7 @@ pub(super) struct RestoreNotice {
     /// The last block that was kept.
     height: u64,
     /// Whatever came after this id is lost, and its new events follow it.
-    resume_after: EventId,
+    resume_after: LedgerEventId,
 }
 
 /// A page of events, oldest first.
@@ -141,7 +144,7 @@ pub(super) struct EventList {
     /// The events. A page can be short or empty although more follow.
     events: Vec<Event>,
     /// Pass as `after` to get the next page, now or later.
-    next_after: EventId,
+    next_after: EventCursor,
     /// Whether there are further blocks or events to examine.
     has_more: bool,
 }
@@ -150,8 +153,8 @@ pub(super) struct EventList {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct EventParameters {
-    /// Start after this event or block. The default is 0, the genesis.
-    after: Option<EventId>,
+    /// Start after this place. The default is 0, the genesis.
+    after: Option<EventCursor>,
     /// The page size: by default 50, and in effect at most 1,000.
     #[param(value_type = Option<u64>, minimum = 1)]
     limit: Option<NonZeroUsize>,
@@ -170,7 +173,7 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
         FundsIssued | FundsRedeemed if funding.is_none() => "funds.moved".to_owned(),
         PaymentSucceeded | FundsIssued | FundsRedeemed => format!("{object}.succeeded"),
         PaymentDeclined | FundsDeclined => format!("{object}.declined"),
-        FundsSeized | FundsReversed | FundsMoved | FundsSent | FundsReturned | InterestPaid
+        FundsSeized | FundsReversed | FundsMoved | FundsReturned | InterestPaid
         | InterbankSettled | ClaimPaid => "funds.moved".to_owned(),
         UserCreated => "customer.created".to_owned(),
         UserLabelled => "customer.updated".to_owned(),
@@ -202,8 +205,10 @@ fn type_of(kind: EventType, movement: Option<MovementKind>) -> Option<String> {
         | ScheduleBounced
         | ScheduleEnded
         | ScheduleCancelled => kind.to_string(),
-        // A fee is a member of its payment, and the manager has no objects for the rest.
+        // A fee is a member of its payment. Money that has left is reported where it arrives, and
+        // the manager has no objects for the rest.
         FeeCharged
+        | FundsSent
         | TransactionSucceeded
         | TransactionFailed
         | ScheduleDeclined
@@ -283,6 +288,29 @@ impl Manager {
         name.filter(|it| !is_foreign_failure && TypePattern::any_matches(types, it))
     }
 
+    /// Makes the events of payments between ledgers what they would be on one: an arrival has its
+    /// label, and a payment that has come back was declined.
+    fn across(&self, mut sources: Vec<NodeEvent>) -> Result<Vec<NodeEvent>> {
+        sources.retain(|it| it.kind != EventType::FundsSent);
+        let objects = sources.iter_mut().filter_map(|it| it.objects.as_deref_mut());
+        let views =
+            Vec::from_iter(objects.flat_map(|it| it.payment.iter_mut().chain(&mut it.refund)));
+        self.prefetch(views.iter().flat_map(|it| wallets_of(it)))?;
+        self.complete(views)?;
+        for source in sources.iter_mut().filter(|it| it.kind == EventType::FundsReturned) {
+            let Some(objects) = source.objects.as_deref_mut() else { continue };
+            let id = objects.payment.as_ref().and_then(|it| it.item.as_ref()?.parse().ok());
+            let Some(returned) = id.map_or(Ok(None), |id| self.movement(id))? else { continue };
+            source.result = returned.return_reason.unwrap_or(source.result);
+            (source.kind, objects.payment, objects.refund) = match returned.posting_kind {
+                PostingKind::Fee => (EventType::FeeCharged, None, None),
+                PostingKind::Refund => (EventType::RefundDeclined, None, Some(returned)),
+                _ => (EventType::PaymentDeclined, Some(returned), None),
+            };
+        }
+        Ok(sources)
+    }
+
     /// Translates those events that have one of the `types` and concern the manager's wallets, each
     /// with those wallets.
     fn events(
@@ -291,6 +319,7 @@ impl Manager {
         types: &[TypePattern],
     ) -> Result<Vec<(Event, Vec<Party>)>> {
         self.node()?.require_height(sources.last().map_or(0, |it| it.height));
+        let sources = if self.has_several_ledgers() { self.across(sources)? } else { sources };
         let selected =
             sources.into_iter().filter_map(|it| Some((self.selected_type(&it, types)?, it)));
         let selected: Vec<_> = selected.collect();
@@ -306,7 +335,7 @@ impl Manager {
             let mut parties = parties.collect::<Result<Vec<_>>>()?;
             parties.retain(|it| !it.is_external());
             let mut event = Event {
-                id: source.id,
+                id: LedgerEventId::new(self.ledger.name(), source.id),
                 kind,
                 time_ms: source.time_ms,
                 transaction_id: source.transaction_id,
@@ -335,15 +364,17 @@ impl Manager {
 /// restored ledger, so the timeline is taken only now.
 fn translate(
     service: &Arc<Service>,
+    ledger: &Ledger,
     sources: Vec<NodeEvent>,
     types: &[TypePattern],
 ) -> Result<Vec<(Event, Vec<Party>)>> {
-    Manager::new(service, Mode::Blocking)?.events(sources, types)
+    Manager::new(service, Mode::Blocking)?.on(ledger.index).events(sources, types)
 }
 
 /// Turns a node's events into the messages of one of the manager's webhooks.
 pub(crate) struct EventTranslator {
     pub service: Arc<Service>,
+    pub ledger: Arc<Ledger>,
     pub types: Vec<TypePattern>,
     /// Returns whether the webhook is still this process's to deliver. It may block.
     pub is_permitted: Box<dyn Fn() -> bool + Send + Sync>,
@@ -358,28 +389,58 @@ impl Translator for EventTranslator {
         if !events.is_empty() && !(self.is_permitted)() {
             return Err(Failure::new("the nodes have not confirmed the webhook's settings"));
         }
-        let events = translate(&self.service, events, &self.types);
+        let events = translate(&self.service, &self.ledger, events, &self.types);
         let message = |(event, parties): (Event, Vec<Party>)| {
             // The treasury takes part in every top-up, so it would put them all in one sequence.
             let keys = parties.iter().filter_map(|it| Some(it.customer?.0)).collect();
             let timestamp = kanjo_events::timestamp(event.time_ms);
             let body = Notification { kind: &event.kind, timestamp, data: &event };
-            Message::new(event.id, event.kind.clone(), keys, &body)
+            Message::new(event.id.id, event.kind.clone(), keys, &body)
         };
         Ok(events.map_err(|it| Failure::new(it.body.detail))?.into_iter().map(message).collect())
     }
 
-    fn restore_notice(&self) -> Option<fn(&Restored) -> Message> {
-        Some(|restored| {
-            let (id, resume_after) = (restored.id(), restored.resume_after);
+    fn restore_notice(&self) -> Option<NoticeMaker> {
+        let ledger = self.ledger.clone();
+        Some(Box::new(move |restored| {
+            let (id, on_ledger) = (restored.id(), |id| LedgerEventId::new(ledger.name(), id));
             // A timeline is named after the time of its restore.
-            let time_ms = id.timeline;
-            let data =
-                RestoreNotice { id, kind: RESTORED, time_ms, height: id.height, resume_after };
+            let (time_ms, resume_after) = (id.timeline, on_ledger(restored.resume_after));
+            let data = RestoreNotice {
+                id: on_ledger(id),
+                kind: RESTORED,
+                time_ms,
+                height: id.height,
+                resume_after,
+            };
             let timestamp = kanjo_events::timestamp(time_ms);
             let body = Notification { kind: RESTORED, timestamp, data: &data };
             Message::new(id, RESTORED.to_owned(), [].into(), &body)
-        })
+        }))
+    }
+}
+
+impl Manager {
+    /// Adds a page of this ledger's events to `list`, which has its place.
+    fn read_events(&self, list: &mut EventList, limit: usize, wait: bool) -> Result<()> {
+        let query =
+            EventQuery { after: list.next_after.on(&self.ledger), wallet: None, limit, wait };
+        let page = self.node()?.events_with_objects(&query).map_err(problem::of_query);
+        let page = page.map_err(|mut error| {
+            // That member would be the place on one ledger alone.
+            if let Some(kept) = error.body.resume_after.take_if(|_| self.has_several_ledgers()) {
+                let mut resume_after = list.next_after.0.clone();
+                resume_after.set(&self.ledger, *kept);
+                let lost = LedgerEventId::new(self.ledger.name(), *kept);
+                error.body.detail = format!("A restore has lost that ledger's events after {lost}. Undo them, and resume after {resume_after}.");
+            }
+            error
+        })?;
+        let events = translate(&self.service, &self.ledger, page.events, &[])?;
+        list.events.extend(events.into_iter().map(|(event, _)| event));
+        list.next_after.0.set(&self.ledger, page.next_after);
+        list.has_more |= page.has_more;
+        Ok(())
     }
 }
 
@@ -393,13 +454,26 @@ pub(super) async fn list(
     Query(EventParameters { after, limit, wait }): Query<EventParameters>,
 ) -> Result<Json<EventList>> {
     api.blocking(move |manager| {
-        let after = after.unwrap_or(EventId::START);
+        let after = after.unwrap_or_default();
+        manager.check_places(&after.0)?;
         let limit = limit.map_or(PAGE_DEFAULT, NonZeroUsize::get).min(PAGE_MAX);
-        let query = EventQuery { after, wallet: None, limit, wait: wait.unwrap_or(false) };
-        let page = manager.node()?.events_with_objects(&query).map_err(problem::of_query)?;
-        let events =
-            translate(&manager.service, page.events, &[])?.into_iter().map(|(it, _)| it).collect();
-        Ok(Json(EventList { events, next_after: page.next_after, has_more: page.has_more }))
+        let mut list = EventList { events: Vec::new(), next_after: after, has_more: false };
+        // The events of a ledger that has stopped follow once it is back.
+        let is_read = |it: &&Arc<Ledger>| it.index == HOME || !it.watch.sight().is_down();
+        let ledgers = Vec::from_iter(manager.ledgers.iter().filter(is_read));
+        for (left, ledger) in (1..=ledgers.len()).rev().zip(ledgers.iter().rev()) {
+            let share = limit.saturating_sub(list.events.len()).div_ceil(left);
+            // The home comes last, and waits only if the others had nothing.
+            let wait = wait == Some(true) && left == 1 && list.events.is_empty() && !list.has_more;
+            match share {
+                0 => list.has_more = true,
+                share => manager.on(ledger.index).read_events(&mut list, share, wait)?,
+            }
+        }
+        let home = list.next_after.on(&manager.ledger);
+        list.next_after.0.set(&manager.ledger, home);
+        list.events.sort_by_key(|it| it.time_ms);
+        Ok(Json(list))
     })
     .await
 }

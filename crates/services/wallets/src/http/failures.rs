@@ -3,7 +3,9 @@
 use super::command::RequestBody;
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
+use crate::parties::Address;
 use crate::problem::{self, Result};
+use kanjo_api::payments::{PaymentQuery, PaymentStatus};
 use kanjo_api::submit::{original_id, taken_external_id};
 use kanjo_api::{ErrorBody, QuotasView, SubmitOutcome};
 use kanjo_client::ProvenToken;
@@ -28,6 +30,9 @@ impl Manager {
             if let Some(original) = original.map_err(problem::of_query)? {
                 let taken = problem::certain_failure(ResultCode::ExternalIdTaken, field);
                 let mut problem = taken.body.with_original(original_id(&original));
+                if self.has_several_ledgers() {
+                    problem = self.across_ledgers(problem, &original)?;
+                }
                 if let Some(noun) = self.unpaid_kind(&original) {
                     problem.detail = format!(
                         "The external id {id:?} belongs to a {noun}, which may not have been paid. \
@@ -39,6 +44,28 @@ impl Manager {
             }
         }
         Ok(None)
+    }
+
+    /// Corrects the problem of a duplicate whose original is a placeholder, or has come back.
+    fn across_ledgers(&self, problem: ErrorBody, original: &ExternalIdRecord) -> Result<ErrorBody> {
+        let (id, field) = (&original.external_id, problem.field.clone().unwrap_or_default());
+        if let LabelSubject::User(_) = original.subject {
+            let customer = self.find(Address::ExternalId(id.clone()))?.and_then(|it| it.customer);
+            let unborn =
+                || problem::ledger_unavailable("a customer is being created on another ledger");
+            return Ok(problem.with_original(customer.ok_or_else(unborn)?.to_string()));
+        }
+        let (external_id, namespace) = (Some(id.clone()), Some(self.user));
+        let query = PaymentQuery { external_id, namespace, ..PaymentQuery::default() };
+        let paid = problem::optional(self.node()?.payments(&query))?.unwrap_or_default().payments;
+        if paid.is_empty() || paid.iter().any(|it| it.status != PaymentStatus::Returned) {
+            return Ok(problem);
+        }
+        // The usual code would tell the application that the order is paid.
+        let detail = format!(
+            "The payment with the external id {id:?} has come back unpaid. Pay with another id."
+        );
+        Ok(problem::invalid("payment_returned", &detail, &field).body)
     }
 
     /// Returns what has an external id, if that moves no money by itself.

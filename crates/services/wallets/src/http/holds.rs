@@ -19,7 +19,7 @@ use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
-use kanjo_api::payments::{HoldView, PaymentStatus};
+use kanjo_api::payments::{HoldView, PaymentQuery, PaymentStatus};
 use kanjo_api::{TokenRef, schema};
 use kanjo_custody::{Kind, Outlay};
 use kanjo_http::extract::{Path, Query};
@@ -481,8 +481,8 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<HoldPath>,
 ) -> Result<Json<HoldDetails>> {
-    let hold = api.blocking(move |manager| manager.current(path.id)).await?;
-    hold.map(Json).ok_or_else(|| problem::unknown("hold", "id"))
+    let unknown = || problem::unknown("hold", "id");
+    api.routed(move |manager| manager.current(path.id)?.map(Json).ok_or_else(unknown)).await
 }
 
 /// Lists holds, newest first. A page may be short or empty; continue with its `next_cursor`.
@@ -493,14 +493,20 @@ pub(super) async fn find(
     Query(parameters): Query<ListParameters>,
 ) -> Result<Json<HoldList>> {
     api.blocking(move |manager| {
-        let page =
-            manager.node()?.holds(&manager.list_query(parameters)?).map_err(problem::of_query)?;
-        manager.prefetch(page.holds.iter().flat_map(|it| [it.from, it.to]))?;
-        let mut holds = Vec::new();
-        for view in page.holds {
-            holds.extend(manager.hold_details(view)?);
-        }
-        Ok(Json(HoldList { holds, next_cursor: page.next_cursor }))
+        let fetch = |it: &Manager, cursor, limit| {
+            let query = PaymentQuery { cursor, limit, ..it.list_query(&parameters)? };
+            let page = it.node()?.holds(&query).map_err(problem::of_query)?;
+            Ok((page.holds, page.next_cursor))
+        };
+        let convert = |it: &Manager, views: Vec<HoldView>| {
+            it.prefetch(views.iter().flat_map(|it| [it.from, it.to]))?;
+            let holds = views.into_iter().filter_map(|view| it.hold_details(view).transpose());
+            holds.map(|hold| hold.map(|it| (it.created_ms, it))).collect()
+        };
+        // A hold is on the ledger of its payer, so any ledger may have some for a customer.
+        let (holds, next_cursor) =
+            manager.list(&parameters, None, |it| it.created_ms, fetch, convert)?;
+        Ok(Json(HoldList { holds, next_cursor }))
     })
     .await
 }

@@ -1,25 +1,32 @@
 //! What payments and holds share: the filters of their lists, and their timelines.
 
 use super::fields::{Decimal, Label};
+use super::pages::Page;
+use crate::ledgers::HOME;
 use crate::manager::Manager;
 use crate::problem::Result;
 use kanjo_api::journal::PaymentLabel;
-use kanjo_api::payments::{PaymentQuery, PaymentStatus, PaymentStep, PaymentStepKind};
+use kanjo_api::payments::{
+    PAYMENTS_PAGE_MAX, PaymentQuery, PaymentStatus, PaymentStep, PaymentStepKind,
+};
 use kanjo_api::{TokenRef, schema};
 use kanjo_http::ApiError;
 use kanjo_types::TransactionId;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+/// The size of a page, unless the request says otherwise.
+const PAGE_DEFAULT: usize = 50;
+
 /// The filters and the page of a list.
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ListParameters {
     /// The payer or payee: a customer's id or external id, or `treasury`.
     #[param(example = "alice")]
-    customer: Option<String>,
+    pub customer: Option<String>,
     /// The token; by default all.
-    token: Option<TokenRef>,
+    pub token: Option<TokenRef>,
     /// The present status.
     status: Option<PaymentStatus>,
     /// The first millisecond of the period in which it was made, since 1970-01-01 UTC.
@@ -32,9 +39,9 @@ pub(super) struct ListParameters {
     max_amount: Option<Decimal>,
     /// The external id that it was given.
     #[param(example = "order-1042")]
-    external_id: Option<String>,
+    pub external_id: Option<String>,
     /// The `next_cursor` of the previous page.
-    cursor: Option<String>,
+    pub cursor: Option<String>,
     /// The page size: by default 50, and in effect at most 256.
     #[param(value_type = Option<u64>, minimum = 1)]
     limit: Option<usize>,
@@ -66,10 +73,43 @@ pub(super) fn timeline(steps: Vec<PaymentStep>, decimals: u8) -> Vec<Step> {
 }
 
 impl Manager {
-    /// Translates the parameters of a list into a node's.
-    pub(super) fn list_query(&self, parameters: ListParameters) -> Result<PaymentQuery> {
+    /// Returns a page of a list that has the items of one `ledger`, or else of all. `fetch` returns a
+    /// node's page for a cursor and a limit, and `convert` those that are shown, with their times.
+    pub(super) fn list<V, T>(
+        &self,
+        parameters: &ListParameters,
+        ledger: Option<usize>,
+        time_of: fn(&V) -> u64,
+        fetch: impl Fn(&Self, Option<String>, Option<usize>) -> Result<Page<V>>,
+        convert: impl Fn(&Self, Vec<V>) -> Result<Vec<(u64, T)>>,
+    ) -> Result<Page<T>> {
+        let ListParameters { cursor, limit, external_id, .. } = parameters;
+        let page_of = |it: &Self, cursor| {
+            let (views, next) = fetch(it, cursor, *limit)?;
+            Ok((convert(it, views)?.into_iter().map(|(_, item)| item).collect(), next))
+        };
+        match ledger.or((!self.has_several_ledgers()).then_some(HOME)) {
+            Some(ledger) => page_of(&self.on(ledger), cursor.clone()),
+            None if external_id.is_some() => self.chained(cursor.as_deref(), |_| false, page_of),
+            None => {
+                let page =
+                    (cursor.as_deref(), limit.unwrap_or(PAGE_DEFAULT).min(PAYMENTS_PAGE_MAX));
+                self.merged(
+                    page,
+                    time_of,
+                    |it, cursor, limit| fetch(it, cursor, Some(limit)),
+                    convert,
+                )
+            }
+        }
+    }
+
+    /// Translates the filters of a list into a node's.
+    pub(super) fn list_query(&self, parameters: &ListParameters) -> Result<PaymentQuery> {
+        let parameters = parameters.clone();
         let ListParameters { status, from_ms, to_ms, external_id, cursor, limit, .. } = parameters;
-        let party = parameters.customer.map(|it| self.own_party(&it, "customer")).transpose()?;
+        let party =
+            parameters.customer.map(|it| self.any_own_party(&it, "customer")).transpose()?;
         let token = parameters.token.as_ref().map(|token| self.token(token)).transpose()?;
         let units = |amount: Option<Decimal>, field| match (amount, &token) {
             (None, _) => Ok(None),
@@ -83,7 +123,7 @@ impl Manager {
         let namespace = external_id.as_ref().map(|_| self.user);
         Ok(PaymentQuery {
             wallet: party.map(|party| party.wallet),
-            token: parameters.token,
+            token: token.as_ref().map(|it| TokenRef::Number(it.id)),
             status,
             from_ms,
             to_ms,

@@ -4,6 +4,8 @@ mod actions;
 mod api_keys;
 mod batches;
 mod command;
+mod crossings;
+pub(crate) mod cursors;
 mod customers;
 mod deliveries;
 mod dry_runs;
@@ -15,6 +17,7 @@ mod holds;
 mod lists;
 mod monitoring;
 mod movements;
+mod pages;
 mod payee_names;
 mod payment_requests;
 mod payments;
@@ -150,6 +153,14 @@ async fn finish<T>(task: tokio::task::JoinHandle<T>) -> T {
 }
 
 impl Api {
+    /// Works like [`Api::blocking`], on the ledger that has what `work` is about.
+    async fn routed<T: Send + 'static>(
+        &self,
+        work: impl Fn(&Manager) -> problem::Result<T> + Send + 'static,
+    ) -> problem::Result<T> {
+        self.blocking(move |manager| manager.routed(work)).await
+    }
+
     /// Runs `work` on a thread that may block. It runs to its end even if the client hangs up.
     async fn blocking<T: Send + 'static>(
         &self,
@@ -342,6 +353,9 @@ fn document() -> Document {
             if !off_ledger.iter().any(|prefix| path.starts_with(prefix)) {
                 document_idempotency(post);
             }
+            if CROSSING_PATHS.contains(&path.as_str()) {
+                document_crossing(post, path == "/v1/splits");
+            }
         }
     }
     Document::new(annotated, CODES, |method, path| right_in(ROUTES, method, path).ok())
@@ -350,6 +364,32 @@ fn document() -> Document {
 fn add_statuses(operation: &mut Operation, statuses: &[u16]) {
     let responses = statuses.iter().map(|status| (status.to_string(), Response::new("").into()));
     operation.responses.responses.extend(responses);
+}
+
+/// The routes whose payments can leave for another ledger.
+const CROSSING_PATHS: [&str; 9] = [
+    "/v1/payments",
+    "/v1/top-ups",
+    "/v1/withdrawals",
+    "/v1/refunds",
+    "/v1/holds/{id}/capture",
+    "/v1/splits",
+    "/v1/splits/{id}/refund",
+    "/v1/batches",
+    "/v1/payment-requests/{id}/pay",
+];
+
+/// Adds the responses that only several ledgers cause. They have the body of a success.
+fn document_crossing(operation: &mut Operation, has_parts: bool) {
+    let responses = &mut operation.responses.responses;
+    let Some(RefOr::T(success)) = responses.get("200").cloned() else { return };
+    let pending = ("202", "The payer has paid, and the payee's ledger has not answered yet.");
+    let returned = ("207", "The ledgers of some payees have sent their parts back.");
+    for (status, description) in [pending].into_iter().chain(has_parts.then_some(returned)) {
+        let mut response = success.clone();
+        description.clone_into(&mut response.description);
+        responses.insert(status.to_owned(), response.into());
+    }
 }
 
 /// Adds the headers of a request that changes the ledger.

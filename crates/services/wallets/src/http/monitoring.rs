@@ -2,12 +2,14 @@
 
 use super::command::REPLAYED_HEADER;
 use super::{Api, ROUTES, finish};
+use crate::ledgers::Ledger;
 use crate::manager::{Manager, Mode};
 use crate::webhooks::Monitors;
 use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
 use axum::response::Response;
+use kanjo_api::channels::ChannelView;
 use kanjo_api::health::{ManagerStatus, Problem};
 use kanjo_auth::audit::signing::DAY_MS;
 use kanjo_auth::audit::writer::AuditLog;
@@ -73,12 +75,12 @@ fn readiness(Api { service, sharing, .. }: &Api) -> Readiness {
         "ledger_unavailable"
     };
     // A restore is no reason, and this lets an idle manager learn of it.
-    let node = service.client.on_timeline(None);
+    let node = service.home.client.on_timeline(None);
     match node.status() {
         Err(ClientError::WrongChain { .. }) => Err("wrong_chain"),
         status => status.map(drop).map_err(unavailable),
     }?;
-    match node.wallet_page(service.treasury, Default::default()) {
+    match node.wallet_page(service.home.wallet, Default::default()) {
         Err(error) if error.is_not_found() => Err("not_registered"),
         found => found.map(drop).map_err(unavailable),
     }?;
@@ -145,6 +147,26 @@ fn webhook_problems(name: &str, it: Progress) -> impl Iterator<Item = Problem> {
     delivery.into_iter().chain(parked)
 }
 
+fn ledger_problems(ledger: &Ledger) -> Vec<Problem> {
+    let (name, sight) = (ledger.name().unwrap_or("the home ledger"), ledger.watch.sight());
+    if sight.is_down() {
+        return vec![Problem::new(
+            "ledger_down",
+            format!("The customers on {name} cannot be served: it does not answer."),
+        )];
+    }
+    let problem = |it: &ChannelView| {
+        let message = format!(
+            "{} from {name} does not reach {}: {}.",
+            it.symbol,
+            it.ledger,
+            it.trouble(now_ms())?
+        );
+        Some(Problem::new("channel_stopped", message))
+    };
+    sight.channels.channels.iter().filter_map(problem).collect()
+}
+
 fn certificate_problem(expires_ms: u64) -> Option<Problem> {
     let days = expires_ms.saturating_sub(now_ms()) / DAY_MS;
     let message = format!("The certificate has {days} days left. Renew it with 'kanjo tls init'.");
@@ -152,7 +174,7 @@ fn certificate_problem(expires_ms: u64) -> Option<Problem> {
 }
 
 /// Lists what needs attention: `not_ready`, `webhook_failing`, `webhook_lagging`, `webhook_parked`,
-/// `settings_not_shared` and `certificate_expiring`.
+/// `ledger_down`, `channel_stopped`, `settings_not_shared` and `certificate_expiring`.
 #[utoipa::path(get, path = "/v1/status", tag = "monitoring", operation_id = "get_status",
     responses((status = 200, description = "The status.", body = ManagerStatus)))]
 pub(super) async fn status(State(api): State<Arc<Api>>) -> Json<ManagerStatus> {
@@ -168,9 +190,11 @@ pub(super) async fn status(State(api): State<Arc<Api>>) -> Json<ManagerStatus> {
         Problem::new("settings_not_shared", message)
     };
     problems.extend(api.sharing.health().problem.filter(|_| problems.is_empty()).map(unshared));
-    for (name, (_, monitor)) in &api.webhooks.monitors() {
-        problems.extend(webhook_problems(name, monitor.progress()));
+    for (lane, monitor) in api.webhooks.monitors().values() {
+        problems.extend(webhook_problems(lane.name(), monitor.progress()));
     }
+    let ledgers = Manager::new(&api.service, Mode::Cached).map(|it| it.ledgers);
+    problems.extend(ledgers.iter().flat_map(|it| it.iter()).flat_map(|it| ledger_problems(it)));
     problems.extend(api.gate.certificate_expires_ms().and_then(certificate_problem));
     Json(ManagerStatus { problems })
 }

@@ -4,8 +4,10 @@
 //! One between banks is in the token of the manager's wallet. If the manager holds both wallets, it
 //! stays in the token in which the node has given it.
 
+use super::crossings::origin_of;
 use super::fields::{Decimal, Label};
 use super::lists::{ListParameters, Step, timeline};
+use super::pages::Page;
 use super::{Api, unexpected};
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
@@ -13,7 +15,7 @@ use crate::parties::Party;
 use crate::problem::{self, Result};
 use axum::Json;
 use axum::extract::State;
-use kanjo_api::payments::{MovementKind, MovementView, PaymentStatus};
+use kanjo_api::payments::{MovementKind, MovementView, PaymentQuery, PaymentStatus};
 use kanjo_api::schema;
 use kanjo_http::extract::{Path, Query};
 use kanjo_types::journal::PostingKind;
@@ -35,6 +37,10 @@ pub(super) struct Payment {
     pub id: PaymentId,
     /// What it is.
     kind: MovementKind,
+    /// In the response to a request: `pending` or `returned`, if the payee is on another ledger and
+    /// has not been credited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<PaymentStatus>,
     /// The token's symbol.
     #[schema(examples("JPY"))]
     token: String,
@@ -73,7 +79,7 @@ pub(super) struct PaymentDetails {
     payment: Payment,
     /// The present status.
     status: PaymentStatus,
-    /// The reason if the status is `failed`.
+    /// The reason if the status is `failed` or `returned`.
     #[schema(value_type = Option<schema::ResultCode>)]
     failure: Option<ResultCode>,
     /// The time of its block, in milliseconds since 1970-01-01 UTC.
@@ -142,6 +148,8 @@ impl Manager {
         Ok(Some(Payment {
             id: view.id,
             kind: view.kind,
+            status: Some(view.status)
+                .filter(|it| matches!(it, PaymentStatus::Pending | PaymentStatus::Returned)),
             amount: Decimal::new(view.amount, token.decimals),
             fee: Decimal::new(view.fee, token.decimals),
             token: token.symbol,
@@ -171,9 +179,9 @@ impl Manager {
         let decimals = self.token_of(view.token)?.decimals;
         let decimal = |amount| Decimal::new(amount, decimals);
         Ok(Some(PaymentDetails {
-            payment,
+            payment: Payment { status: None, ..payment },
             status: view.status,
-            failure: view.failure,
+            failure: view.failure.or(view.return_reason),
             time_ms: view.time_ms,
             refunded: decimal(view.refunded),
             reversed: decimal(view.reversed),
@@ -197,6 +205,7 @@ impl Manager {
         all.retain(|it| {
             it.id.transaction == receipt.id && it.posting_kind != PostingKind::Settlement
         });
+        self.complete(&mut all)?;
         if all.is_empty() { Err(unexpected(receipt)) } else { Ok(all) }
     }
 
@@ -224,34 +233,67 @@ impl Manager {
 
     /// Describes the movement with this id as it is now.
     pub(super) fn current_payment(&self, id: PaymentId) -> Result<Option<PaymentDetails>> {
-        match problem::optional(self.node()?.movement(id))? {
-            Some(view) if !self.is_foreign_failure(&view)? => self.details(view, None),
+        self.anywhere(|it| match it.movement(id)? {
+            Some(view) if !it.is_foreign_failure(&view)? => it.details(view, None),
             _ => Ok(None),
-        }
+        })
+    }
+
+    /// Returns one page of the nodes' movements, which may have none that the manager shows.
+    fn movement_page(
+        &self,
+        parameters: &ListParameters,
+        kind: Option<MovementKind>,
+    ) -> Result<Page<PaymentDetails>> {
+        use MovementKind::{Posting, TopUp, Withdrawal};
+        // Between ledgers, no node can tell these from each other.
+        let is_unsure = self.has_several_ledgers()
+            && matches!(kind, Some(TopUp | Withdrawal | Posting(PostingKind::Payment)));
+        let fetch = |it: &Self, cursor, limit| {
+            let query = PaymentQuery { cursor, limit, ..it.list_query(parameters)? };
+            let page = it
+                .node()?
+                .movements(&query, kind.filter(|_| !is_unsure))
+                .map_err(problem::of_query)?;
+            Ok((page.movements, page.next_cursor))
+        };
+        let has_debits = parameters.customer.is_none() && parameters.external_id.is_none();
+        let convert = |it: &Self, mut views: Vec<MovementView>| {
+            let is_served = |client| it.ledger_behind(client).is_some();
+            views.retain(|view| {
+                !(has_debits && origin_of(view).and(view.payer_ledger).is_some_and(is_served))
+            });
+            it.prefetch(views.iter().flat_map(wallets_of))?;
+            it.complete(&mut views)?;
+            let token =
+                parameters.token.as_ref().map(|token| it.token(token)).transpose()?.map(|it| it.id);
+            let mut payments = Vec::new();
+            for view in views.into_iter().filter(|view| !is_unsure || Some(view.kind) == kind) {
+                if !it.is_foreign_failure(&view)? {
+                    payments.extend(it.details(view, token)?.map(|it| (it.time_ms, it)));
+                }
+            }
+            Ok(payments)
+        };
+        // An order number is on the ledger of its payer, who need not be that customer.
+        let customer = parameters.customer.as_ref().filter(|_| parameters.external_id.is_none());
+        let party = customer.map(|it| self.any_own_party(it, "customer")).transpose()?;
+        self.list(parameters, party.map(|it| it.ledger), |it| it.time_ms, fetch, convert)
     }
 
     fn movements(
         &self,
-        parameters: ListParameters,
+        mut parameters: ListParameters,
         kind: Option<MovementKind>,
     ) -> Result<PaymentList> {
-        let mut query = self.list_query(parameters)?;
-        let token = query.token.as_ref().map(|it| self.token(it)).transpose()?.map(|it| it.id);
         let mut payments = Vec::new();
         for _ in 0..PAGES_MAX {
-            let page = self.node()?.movements(&query, kind).map_err(problem::of_query)?;
-            self.prefetch(page.movements.iter().flat_map(wallets_of))?;
-            for view in page.movements {
-                if !self.is_foreign_failure(&view)? {
-                    payments.extend(self.details(view, token)?);
-                }
-            }
-            query.cursor = page.next_cursor;
-            if query.cursor.is_none() || !payments.is_empty() {
+            (payments, parameters.cursor) = self.movement_page(&parameters, kind)?;
+            if parameters.cursor.is_none() || !payments.is_empty() {
                 break;
             }
         }
-        Ok(PaymentList { payments, next_cursor: query.cursor })
+        Ok(PaymentList { payments, next_cursor: parameters.cursor })
     }
 }
 

@@ -250,8 +250,13 @@ pub(super) async fn get(
     Path(path): Path<CustomerPath>,
 ) -> Result<Json<PayeeName>> {
     api.blocking(move |manager| {
-        let wallet = manager.party(&path.customer, "customer")?.wallet;
-        manager.node()?.payee_name(wallet).map(Json).map_err(problem::of_query)
+        let party = manager.party(&path.customer, "customer")?;
+        manager
+            .on(party.ledger)
+            .node()?
+            .payee_name(party.wallet)
+            .map(Json)
+            .map_err(problem::of_query)
     })
     .await
 }

@@ -179,10 +179,15 @@ pub(super) async fn pay(
     command: Command<RequestPayer>,
 ) -> Result<Response> {
     let plan = move |manager: &Manager, rights: Rights, body: RequestPayer| {
-        let (record, payee) = manager.proven_request(path.id)?;
+        let (record, payee) = manager.routed(|it| it.proven_request(path.id))?;
         let payer = manager.own_party(&body.from, "from")?;
         rights.require_route(&payer, "from", &payee, "id")?;
+        // Another ledger would take the money and send it back, which uses up an order number.
+        if let Some(ended) = record.status.failure().filter(|_| payee.ledger != payer.ledger) {
+            return Err(problem::certain_failure(ended, "id"));
+        }
         let PaymentRequestRecord { id: request, token, to, amount, .. } = *record;
+        let token = manager.same_token(payee.ledger, token)?.id;
         let token = match &body.token {
             Some(token) => manager.token(token)?.id,
             None => {
@@ -226,6 +231,5 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<PaymentRequestPath>,
 ) -> Result<Json<PaymentRequest>> {
-    let request = api.blocking(move |manager| manager.current_request(path.id)).await?;
-    request.map(Json).ok_or_else(unknown)
+    api.routed(move |manager| manager.current_request(path.id)?.map(Json).ok_or_else(unknown)).await
 }

@@ -8,6 +8,7 @@
 use super::command::{Command, Rights};
 use super::fields::{Decimal, Label, labelled_request};
 use super::movements::Payment;
+use crate::ledgers::HOME;
 use crate::manager::Manager;
 use crate::parties::Party;
 use crate::problem::{self, Result};
@@ -132,7 +133,8 @@ pub(super) fn plan_top_up(
     request: Funding,
 ) -> Result<Vec<Operation>> {
     rights.require_fund("customer")?;
-    let to = manager.customer(&request.customer, "customer")?.1.wallet;
+    let to = manager.any_customer(&request.customer, "customer")?.1.wallet;
+    manager.settle_on(HOME, "customer")?;
     let token = manager.token(&request.token)?;
     let amount = request.amount.units(&token)?;
     let token = token.id;

@@ -10,13 +10,14 @@ use crate::plan::Plan;
 use crate::problem::{self, Result};
 use axum::response::Response;
 use kanjo_api::journal::PaymentView;
-use kanjo_api::payments::MovementKind;
+use kanjo_api::payments::{KindFacts, MovementKind, PaymentStatus};
 use kanjo_api::schema;
 use kanjo_http::extract::Path;
+use kanjo_proof::payment::PaymentEvidence;
 use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::Refund;
-use kanjo_types::{Amount, Operation, PaymentId, ResultCode, protocol};
+use kanjo_types::{Amount, Operation, PaymentId, ResultCode, codec, protocol};
 
 labelled_request! {
     /// A refund to make.
@@ -44,12 +45,23 @@ labelled_request! {
     }
 }
 
+/// Returns the debit that the evidence of the credit `id` names. The ledger verifies that evidence.
+fn proven_origin(id: PaymentId, credit: &PaymentView) -> Option<PaymentId> {
+    let evidence: PaymentEvidence =
+        codec::from_bytes(&hex::decode(credit.evidence.as_ref()?).ok()?).ok()?;
+    Some(evidence.version.journal.posting(id.posting)?.arrival()?.origin)
+}
+
 impl Manager {
     /// Returns a node's view of a payment that was made. Between banks, the ledger refunds and
-    /// reverses its first leg, which is the payee's.
-    pub(super) fn paid(&self, id: PaymentId) -> Result<Option<PaymentView>> {
+    /// reverses its first leg, which is the payee's. Between ledgers that is its credit, so this
+    /// settles on the payee's.
+    pub(super) fn paid(&self, named: PaymentId, field: &str) -> Result<Option<PaymentView>> {
+        let mut id = if self.has_several_ledgers() { self.credit_of(named, field)? } else { named };
         let mut paid = problem::optional(self.node()?.payment(id))?;
-        let mut id = id;
+        if id != named && paid.as_ref().is_some_and(|it| proven_origin(id, it) != Some(named)) {
+            return Err(problem::ledger_unavailable("a node names the credit of another payment"));
+        }
         if paid.as_ref().is_some_and(|it| it.failure.is_none() && it.payee_token.is_some()) {
             id.posting = id.posting.saturating_sub(1);
             paid = problem::optional(self.node()?.payment(id))?;
@@ -72,7 +84,8 @@ pub(super) fn plan_refund(
     request: NewRefund,
 ) -> Result<Vec<Operation>> {
     // The ledger checks the token and both wallets against the evidence, so they need no proof.
-    let Some(paid) = manager.paid(request.payment)?.filter(|it| it.kind.is_payment()) else {
+    let Some(paid) = manager.paid(request.payment, "payment")?.filter(|it| it.kind.is_payment())
+    else {
         return Err(match manager.current_payment(request.payment)? {
             Some(_) => problem::certain_failure(ResultCode::NotRefundable, "payment"),
             None => problem::unknown_value("payment", "payment", &request.payment.to_string()),
@@ -93,7 +106,12 @@ fn refund_of(
 ) -> Result<Vec<Operation>> {
     let failure = |result| problem::certain_failure(result, "payment");
     // A refund would undo a top-up or a withdrawal only where the treasury has paid it.
-    if paid.movement_kind != MovementKind::Posting(paid.kind) {
+    let (payer, payee, reference_paid) = (Some(paid.from), Some(paid.to), &*paid.reference);
+    let facts =
+        KindFacts { rule: paid.kind, payer, payee, reference: reference_paid, has_item: false };
+    let kind =
+        if paid.payer_ledger.is_some() { manager.kind_of(facts)? } else { paid.movement_kind };
+    if kind != MovementKind::Posting(paid.kind) {
         let detail = "A top-up or withdrawal cannot be refunded. Undo it with the opposite one.";
         return Err(problem::invalid(ResultCode::NotRefundable.code(), detail, "payment"));
     }
@@ -135,14 +153,25 @@ pub(super) async fn refund_split(
 ) -> Result<Response> {
     let plan = move |manager: &Manager, rights, request: SplitRefund| {
         let unknown = || problem::unknown_value("split", "id", &id.to_string());
-        let part =
-            manager.paid(id)?.filter(|it| it.kind == PostingKind::Split).ok_or_else(unknown)?;
+        let find = |it: &Manager| {
+            Ok(problem::optional(it.node()?.payment(id))?
+                .map(|part| (it.on(it.ledger.index), part)))
+        };
+        let found = manager.anywhere(find)?;
+        let found = found.filter(|(_, it)| it.kind == PostingKind::Split && it.failure.is_none());
+        let (payer, part) = found.ok_or_else(unknown)?;
         if manager.party_of(part.from)?.is_external() {
             return Err(unknown());
         }
         let made = part.timeline.first().ok_or_else(unknown)?;
-        let parts =
-            manager.movements_at(Location { height: made.height, position: made.position })?;
+        let mut parts =
+            payer.movements_at(Location { height: made.height, position: made.position })?;
+        let crossed =
+            Vec::from_iter(parts.iter().filter(|it| it.payee_ledger.is_some()).map(|it| it.id));
+        let debits = payer.node()?.debits(&crossed).map_err(problem::of_query)?;
+        parts.retain(|part| {
+            !debits.iter().any(|it| it.id == part.id && it.status == PaymentStatus::Returned)
+        });
         // Before protocol 2, an external id names only one operation.
         let cluster = manager.node()?.cluster().map_err(problem::of_query)?;
         let (mut label, mut plans) = (request.label(), Vec::new());
@@ -150,7 +179,7 @@ pub(super) async fn refund_split(
             parts.iter().filter(|it| (it.operation, it.posting_kind) == (part.operation, part.kind))
         {
             let id = PaymentId { posting: other.id.posting, ..id };
-            let paid = manager.paid(id)?.ok_or_else(unknown)?;
+            let paid = manager.paid(id, "id")?.ok_or_else(unknown)?;
             if paid.refundable > Amount::ZERO {
                 let own = label.clone();
                 label.external_id.take_if(|_| cluster.protocol < protocol::SECOND);

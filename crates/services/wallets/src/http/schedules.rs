@@ -8,6 +8,7 @@
 use super::Api;
 use super::command::Command;
 use super::fields::{Decimal, Label, NoFields, labelled_request};
+use super::pages::Page;
 use crate::idempotency::Receipt;
 use crate::manager::Manager;
 use crate::parties::Party;
@@ -306,15 +307,17 @@ impl Manager {
         }))
     }
 
-    fn schedules(&self, query: ScheduleQuery) -> Result<ScheduleList> {
-        let party = query.customer.map(|it| self.own_party(&it, "customer")).transpose()?;
-        let (wallet, cursor) = (party.map(|party| party.wallet), query.cursor.as_deref());
+    /// Returns a page of this ledger's schedules.
+    fn schedules(&self, query: &ScheduleQuery, cursor: Option<&str>) -> Result<Page<Schedule>> {
+        let party =
+            query.customer.as_ref().map(|it| self.any_own_party(it, "customer")).transpose()?;
+        let wallet = party.map(|party| party.wallet);
         // It becomes part of the node's URL.
         if cursor.is_some_and(|it| !it.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.')) {
-            return Err(ApiError::bad_request("Pass the next_cursor of a page.", "cursor"));
+            return Err(problem::bad_cursor());
         }
-        let (ids, next_cursor) = match (query.external_id, wallet) {
-            (Some(external_id), _) => (Vec::from_iter(self.schedule_id(&external_id)?), None),
+        let (ids, next_cursor) = match (&query.external_id, wallet) {
+            (Some(external_id), _) => (Vec::from_iter(self.schedule_id(external_id)?), None),
             (None, Some(wallet)) => {
                 let limit = query.limit.map_or(PAGE_DEFAULT, NonZeroUsize::get);
                 let page =
@@ -334,7 +337,7 @@ impl Manager {
             wallet.is_none_or(|wallet| [it.from.wallet, it.to.wallet].contains(&wallet))
                 && query.status.is_none_or(|status| status == it.status)
         });
-        Ok(ScheduleList { schedules, next_cursor })
+        Ok((schedules, next_cursor))
     }
 }
 
@@ -396,8 +399,8 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<SchedulePath>,
 ) -> Result<Json<Schedule>> {
-    let mut found = api.blocking(move |manager| manager.current_schedules(&[path.id])).await?;
-    found.pop().map(Json).ok_or_else(unknown)
+    api.routed(move |it| it.current_schedules(&[path.id])?.pop().map(Json).ok_or_else(unknown))
+        .await
 }
 
 /// Lists schedules, newest first. It needs `customer` or `external_id`. A page may be short or
@@ -408,5 +411,12 @@ pub(super) async fn find(
     State(api): State<Arc<Api>>,
     Query(query): Query<ScheduleQuery>,
 ) -> Result<Json<ScheduleList>> {
-    api.blocking(move |manager| manager.schedules(query).map(Json)).await
+    api.blocking(move |manager| {
+        let fetch = |it: &Manager, cursor: Option<String>| it.schedules(&query, cursor.as_deref());
+        let is_enough: fn(&[Schedule]) -> bool = |it| it.len() >= PAGE_DEFAULT;
+        let (schedules, next_cursor) =
+            manager.chained(query.cursor.as_deref(), is_enough, fetch)?;
+        Ok(Json(ScheduleList { schedules, next_cursor }))
+    })
+    .await
 }

@@ -225,15 +225,19 @@ pub(super) async fn statement(
     // A rule that is not that of the token's books is left for the node to refuse.
     let name = query.time_zone.as_deref().filter(|it| !kanjo_api::time_zone::is_rule(it));
     Period::parse(query.from.as_deref(), query.to.as_deref(), name).map_err(invalid)?;
-    api.blocking(move |manager| {
+    api.routed(move |manager| {
         let wallet = manager.own_party(&path.customer, "customer")?.wallet;
-        manager.token(&query.token)?;
+        let query = StatementQuery {
+            token: TokenRef::Number(manager.token(&query.token)?.id),
+            ..query.clone()
+        };
         let page = manager.node()?.statement(wallet, &query, cursor.as_deref());
         let mut page = page.map_err(problem::of_query)?;
         if wallet == manager.treasury {
             // They decide which of its payments are top-ups and withdrawals.
             manager.prefetch(page.entries.iter().filter_map(JournalEntry::counterparty_wallet))?;
         }
+        manager.complete_entries(&mut page.entries)?;
         for entry in page.entries.iter_mut().chain(&mut page.hold_entries) {
             // A stranger's payment must not pass for one that the application has labelled.
             entry.label.take_if(|label| label.namespace != manager.user);
@@ -258,7 +262,7 @@ pub(super) async fn outcome(
     State(api): State<Arc<Api>>,
     Path(id): Path<TransactionId>,
 ) -> Result<Json<Outcome>> {
-    api.blocking(move |manager| {
+    api.routed(move |manager| {
         let view = problem::optional(manager.node()?.transaction(id))?;
         let view = view.filter(|view| view.transaction.body.author == manager.user);
         let view = view.ok_or_else(|| problem::unknown("transaction", "id"))?;

@@ -8,6 +8,8 @@
 
 use super::Api;
 use super::command::Body;
+use super::cursors::EventCursor;
+use crate::manager::{Manager, Mode};
 use crate::problem::{self, Result};
 use crate::webhooks::{Webhook as Files, WebhookError, WebhookSettings};
 use axum::extract::State;
@@ -17,7 +19,7 @@ use axum::{Extension, Json};
 use kanjo_api::events::EventId;
 use kanjo_auth::{Denial, Principal, Scope};
 use kanjo_events::secrets::Secrets;
-use kanjo_events::{Endpoint, Monitor, RelayError};
+use kanjo_events::{Endpoint, Monitor, Progress, RelayError};
 use kanjo_http::ApiError;
 use kanjo_http::extract::Path;
 use serde::{Deserialize, Serialize};
@@ -78,7 +80,7 @@ pub(super) struct NewWebhook {
     types: Vec<String>,
     /// Start after this event or block. The default is now.
     #[serde(default)]
-    after: Option<EventId>,
+    after: Option<EventCursor>,
 }
 
 /// A change of a webhook. What it does not name stays, and so do the secrets and the progress.
@@ -160,18 +162,23 @@ fn check_reader(client: &Principal, types: &[String]) -> Result<()> {
     client.has(Scope::ReadAll).then_some(()).ok_or_else(denial)
 }
 
-fn describe((files, monitor): &(Files, Monitor)) -> Webhook {
-    let (settings, it) = (files.settings().ok(), monitor.progress());
+/// The lanes of one webhook, beginning with that of the home ledger.
+pub(super) type Lanes = Vec<(Files, Monitor)>;
+
+fn describe(files: &Files, lanes: &[(Files, Monitor)]) -> Webhook {
+    let lanes = lanes.iter().filter(|(it, _)| it.name() == files.name());
+    let (settings, all) = (files.settings().ok(), Vec::from_iter(lanes.map(|it| it.1.progress())));
+    let sum = |count: fn(&Progress) -> u64| all.iter().map(count).sum();
     Webhook {
         name: files.name().to_owned(),
         receiver: settings.as_ref().and_then(|it| it.endpoint.origin()),
         types: settings.map(|it| it.types).unwrap_or_default(),
-        problem: it.problem,
-        delivered: it.delivered,
-        failures: it.delivery_failures,
-        pending: it.pending,
-        parked: it.parked,
-        blocks_behind: it.node_height.saturating_sub(it.cursor_height),
+        problem: all.iter().find_map(|it| it.problem.clone()),
+        delivered: sum(|it| it.delivered),
+        failures: sum(|it| it.delivery_failures),
+        pending: sum(|it| it.pending),
+        parked: sum(|it| it.parked),
+        blocks_behind: sum(|it| it.node_height.saturating_sub(it.cursor_height)),
     }
 }
 
@@ -181,14 +188,23 @@ fn with_secret(name: &str, secrets: &Secrets) -> impl IntoResponse + use<> {
 }
 
 impl Api {
-    pub(super) fn webhook(&self, path: &WebhookPath) -> Result<(Files, Monitor)> {
-        let found = self.webhooks.monitors().remove(&path.name);
-        found.ok_or_else(|| problem::unknown_value("webhook", "name", &path.name))
+    pub(super) fn lanes(&self, path: &WebhookPath) -> Result<Lanes> {
+        self.webhook(path)?;
+        Ok(self.webhooks.monitors().into_values().filter(|it| it.0.name() == path.name).collect())
+    }
+
+    fn webhook(&self, path: &WebhookPath) -> Result<Files> {
+        let found = self.webhooks.monitors().remove(&path.name).filter(|it| it.0.ledger.is_none());
+        found.map(|it| it.0).ok_or_else(|| problem::unknown_value("webhook", "name", &path.name))
+    }
+
+    fn describe(&self, path: &WebhookPath) -> Result<Webhook> {
+        Ok(describe(&self.webhook(path)?, &self.lanes(path)?))
     }
 
     /// Returns the files of a webhook that the API may change.
     fn changeable(&self, path: &WebhookPath) -> Result<Files> {
-        let (files, _) = self.webhook(path)?;
+        let files = self.webhook(path)?;
         if files.settings_file().is_symlink() {
             let detail =
                 "This webhook comes from the deployment, such as a Secret. Change it there.";
@@ -217,15 +233,23 @@ impl Api {
             let detail = "A webhook has this name. If you lack its secret, rotate that.";
             return Err(ApiError::new(StatusCode::CONFLICT, "webhook_exists", detail).field("name"));
         }
-        let status = self.service.client.on_timeline(None).status();
-        let status = status.map_err(problem::ledger_unavailable)?;
-        let now = EventId::end_of_block(status.height).in_timeline(status.timeline);
-        let after = request.after.unwrap_or(now);
-        if after.height > now.height {
-            return Err(ApiError::bad_request("The ledger has no such block yet.", "after"));
+        let manager = Manager::new(&self.service, Mode::Blocking)?;
+        let (types, mut settings) = (request.types, WebhookSettings::new("", EventId::START));
+        request.after.as_ref().map_or(Ok(()), |it| manager.check_places(&it.0))?;
+        for ledger in manager.ledgers.iter() {
+            let status =
+                ledger.client.on_timeline(None).status().map_err(problem::ledger_unavailable)?;
+            let now = EventId::end_of_block(status.height).in_timeline(status.timeline);
+            let after = request.after.as_ref().map_or(now, |it| it.on(ledger));
+            if after.height > now.height {
+                return Err(ApiError::bad_request("The ledger has no such block yet.", "after"));
+            }
+            match ledger.name() {
+                Some(name) => _ = settings.starts.insert(name.to_owned(), after),
+                None => settings.after = after,
+            }
         }
-        let types = request.types;
-        let settings = WebhookSettings { endpoint, types, ..WebhookSettings::new("", after) };
+        let settings = WebhookSettings { endpoint, types, ..settings };
         files.save(directory, &settings).map_err(refusal)
     }
 }
@@ -234,7 +258,9 @@ impl Api {
 #[utoipa::path(get, path = "/v1/webhooks", tag = "events", operation_id = "list_webhooks",
     responses((status = 200, description = "The webhooks.", body = WebhookList)))]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<WebhookList> {
-    Json(WebhookList { webhooks: api.webhooks.monitors().values().map(describe).collect() })
+    let lanes = Vec::from_iter(api.webhooks.monitors().into_values());
+    let webhooks = lanes.iter().map(|it| &it.0).filter(|it| it.ledger.is_none());
+    Json(WebhookList { webhooks: webhooks.map(|it| describe(it, &lanes)).collect() })
 }
 
 /// Returns a webhook with its state.
@@ -244,7 +270,7 @@ pub(super) async fn get(
     State(api): State<Arc<Api>>,
     Path(path): Path<WebhookPath>,
 ) -> Result<Json<Webhook>> {
-    Ok(Json(describe(&api.webhook(&path)?)))
+    api.describe(&path).map(Json)
 }
 
 /// Adds a webhook, and returns its secret once. The client needs the scope `read-all` too.
@@ -287,9 +313,9 @@ pub(super) async fn update(
             None => {}
         }
         files.save(&api.service.keyring.directory, &settings).map_err(refusal)?;
-        api.webhook(&path)
+        api.describe(&path)
     });
-    Ok(Json(describe(&api.require_shared(change.await?)?)))
+    api.require_shared(change.await?).map(Json)
 }
 
 /// Removes a webhook with its parked events, and lists the others.
@@ -341,6 +367,6 @@ pub(super) async fn retire_secrets(
         secrets.retire();
         Ok(())
     };
-    let change = move |api: &Api| api.change_secrets(&path, retire).and(api.webhook(&path));
-    Ok(Json(describe(&api.require_shared(api.change_in_turn(change).await?)?)))
+    let change = move |api: &Api| api.change_secrets(&path, retire).and(api.describe(&path));
+    api.require_shared(api.change_in_turn(change).await?).map(Json)
 }

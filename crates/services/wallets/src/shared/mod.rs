@@ -17,6 +17,7 @@
 mod credentials;
 mod keys;
 mod lease;
+mod ledgers;
 mod limits;
 mod link;
 mod reconcile;
@@ -135,7 +136,7 @@ impl Sharing {
         roster: Arc<Roster>,
     ) -> std::result::Result<Arc<Self>, AuthError> {
         let base = Store::open(service.keyring.directory.shared_settings())?;
-        let link = link::Link::new(&service.client, service.chain, service.user, PREFIX);
+        let link = link::Link::new(&service.home.client, service.home.chain, service.user, PREFIX);
         let state = Mutex::new(State {
             replica: replica::Replica::new(link, base),
             credentials: Default::default(),
@@ -197,14 +198,18 @@ impl Sharing {
     }
 
     /// Applies what has been pulled, and pushes what has changed here.
-    fn exchange(&self, state: &mut State, snapshot: &Snapshot, is_last: bool) -> Result<()> {
+    fn exchange(&self, state: &mut State, snapshot: &Arc<Snapshot>, is_last: bool) -> Result<()> {
         let State { replica, credentials, webhooks, lease } = state;
-        let Service { keyring, client, totals, .. } = &*self.service;
+        let Service { keyring, home, totals, .. } = &*self.service;
         let directory = &keyring.directory;
-        self.service.session().follow_protocol();
+        let ledgers = self.service.ledgers(snapshot);
+        let running =
+            ledgers.iter().flat_map(|it| it.iter()).filter(|it| !it.watch.sight().is_down());
+        running.for_each(|it| it.session().follow_protocol());
         let results = [
             credentials.share(replica, &self.gate),
-            keys::follow(replica, directory, snapshot, client.latest_timeline()),
+            keys::follow(replica, directory, snapshot, home.client.latest_timeline()),
+            ledgers::share(replica, directory, snapshot),
             limits::share(replica, directory),
             webhooks.share(replica, directory, lease.is_held()),
             lease.bid(replica, &self.roster.update(directory, lease.is_held()), is_last),

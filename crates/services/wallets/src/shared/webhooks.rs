@@ -3,7 +3,7 @@
 //! ```text
 //! settings/parked/NAME/ID/EVENT   settings/position/NAME/ID   settings/webhook/NAME/
 //! ```
-//! `ID` tells a webhook from an earlier one of the same name. Entries are sent in the order of
+//! The progress on a further ledger has `NAME@LEDGER` in place of `NAME`. `ID` tells a webhook from an earlier one of the same name. Entries are sent in the order of
 //! their names, which is the order above.
 //!
 //! # Invariants
@@ -82,12 +82,14 @@ impl WebhookSharing {
             names.extend(name.map(str::to_owned));
         }
         names.extend(Webhook::all(directory)?.iter().map(|it| it.name().to_owned()));
-        let mut result = Ok(());
+        let (mut result, ledgers) = (Ok(()), directory.settings()?.ledgers);
         for name in names {
             let webhook = Webhook::named(directory, &name)?;
             let shared = share_definition(replica, &webhook);
-            result =
-                result.and(shared.and_then(|()| self.share_progress(replica, &webhook, delivers)));
+            let mut lanes = webhook.lanes(&ledgers);
+            let progress =
+                |()| lanes.try_for_each(|it| self.share_progress(replica, &it, delivers));
+            result = result.and(shared.and_then(progress));
         }
         result
     }
@@ -100,7 +102,7 @@ impl WebhookSharing {
     ) -> Result<()> {
         let id = webhook.exists().then(|| webhook.id()).transpose()?;
         let (prefix, path) =
-            (format!("settings/position/{}/", webhook.name()), webhook.cursor_file());
+            (format!("settings/position/{}/", webhook.lane()), webhook.cursor_file());
         let mut local = Local::new();
         if let Some(id) = &id
             && let Some(cursor) = Cursor::read(&path)?
@@ -126,10 +128,10 @@ impl WebhookSharing {
         webhook: &Webhook,
         id: Option<&str>,
     ) -> Result<()> {
-        let (prefix, store) = (format!("settings/parked/{}/", webhook.name()), webhook.parked());
+        let (prefix, store) = (format!("settings/parked/{}/", webhook.lane()), webhook.parked());
         let files = id.map(|_| store.files()).transpose()?.unwrap_or_default();
         let id = id.unwrap_or_default().to_owned();
-        let before = self.parked.remove(webhook.name()).filter(|it| it.id == id);
+        let before = self.parked.remove(&webhook.lane()).filter(|it| it.id == id);
         let (mut local, mut bytes) = (Local::new(), 0);
         let is_quiet = replica.incoming(&prefix).next().is_none();
         if let Some(before) = before.as_ref().filter(|it| is_quiet && it.files == files) {
@@ -162,7 +164,7 @@ impl WebhookSharing {
                 Ok(true)
             })?;
         }
-        self.parked.insert(webhook.name().to_owned(), Parked { id, files, bytes });
+        self.parked.insert(webhook.lane(), Parked { id, files, bytes });
         Ok(())
     }
 }

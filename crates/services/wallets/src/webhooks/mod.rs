@@ -3,6 +3,8 @@
 //! ```text
 //! NAME/settings.json   NAME/secret   NAME/id   NAME/cursor.json   NAME/cursor.json.parked/
 //! ```
+//! On each further ledger a webhook has a *lane* of its own, with the cursor `cursor-LEDGER.json`.
+//!
 //! # Invariants
 //! - A webhook exists while it has settings, which are written last and removed first.
 //! - Its settings name its first event, so none is lost before the manager reads them.
@@ -12,7 +14,9 @@ mod supervisor;
 pub(crate) use supervisor::{Monitors, Roster, Supervisor};
 
 use crate::directory::{self, Directory};
+use crate::http::cursors;
 use crate::http::events::{RESTORED, type_names};
+use crate::ledgers::LedgerEntry;
 use kanjo_api::events::EventId;
 use kanjo_auth::AuthError;
 use kanjo_auth::files::{private_dir, write_private};
@@ -22,7 +26,9 @@ use kanjo_events::{
     WebhookOptions,
 };
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
+use std::iter::once;
 use std::path::PathBuf;
 
 /// Maximum number of webhooks of one manager.
@@ -59,6 +65,9 @@ pub struct WebhookSettings {
     pub types: Vec<String>,
     /// The id after which delivery began.
     pub after: EventId,
+    /// The same on the further ledgers, by name. On one that is missing, it began when that was added.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub starts: BTreeMap<String, EventId>,
     /// How they are sent.
     pub delivery: WebhookOptions,
 }
@@ -68,7 +77,8 @@ impl WebhookSettings {
     #[must_use]
     pub fn new(url: &str, after: EventId) -> Self {
         let endpoint = Endpoint { url: url.to_owned(), ..Endpoint::default() };
-        Self { endpoint, types: Vec::new(), after, delivery: WebhookOptions::default() }
+        let (types, starts, delivery) = Default::default();
+        Self { endpoint, types, after, starts, delivery }
     }
 }
 
@@ -85,6 +95,8 @@ pub(crate) struct Definition {
 pub struct Webhook {
     name: String,
     root: PathBuf,
+    /// The further ledger whose lane this is.
+    pub(crate) ledger: Option<String>,
 }
 
 fn file_error(path: PathBuf) -> impl FnOnce(io::Error) -> WebhookError {
@@ -101,7 +113,19 @@ impl Webhook {
         if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_allowed) {
             return Err(WebhookError::Name(name.to_owned()));
         }
-        Ok(Self { name: name.to_owned(), root: directory.path().join("webhooks").join(name) })
+        let root = directory.path().join("webhooks").join(name);
+        Ok(Self { name: name.to_owned(), root, ledger: None })
+    }
+
+    /// Returns its lanes: on the home ledger, and on each of `ledgers`.
+    pub(crate) fn lanes(&self, ledgers: &[LedgerEntry]) -> impl Iterator<Item = Self> {
+        let further = ledgers.iter().map(|it| Some(it.name.clone()));
+        once(None).chain(further).map(|ledger| Self { ledger, ..self.clone() })
+    }
+
+    /// Returns the name of its lane, which on the home ledger is its own.
+    pub(crate) fn lane(&self) -> String {
+        self.ledger.as_ref().map_or_else(|| self.name.clone(), |it| format!("{}@{it}", self.name))
     }
 
     /// Returns the webhooks of a manager, by name.
@@ -146,7 +170,8 @@ impl Webhook {
     /// Returns the file with its cursor.
     #[must_use]
     pub fn cursor_file(&self) -> PathBuf {
-        self.root.join("cursor.json")
+        let ledger = self.ledger.as_ref().map_or_else(String::new, |it| format!("-{it}"));
+        self.root.join(format!("cursor{ledger}.json"))
     }
 
     /// Returns its parked events.
@@ -251,7 +276,9 @@ impl Webhook {
     }
 
     fn destination(&self, settings: &WebhookSettings) -> Result<Destination, WebhookError> {
-        Ok(Destination::webhook(&settings.endpoint, self.secret_file(), settings.delivery)?)
+        let receiver =
+            Destination::webhook(&settings.endpoint, self.secret_file(), settings.delivery)?;
+        Ok(receiver.with_id_prefix(cursors::prefix(self.ledger.as_deref())))
     }
 }
 

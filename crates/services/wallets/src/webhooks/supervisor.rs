@@ -1,9 +1,10 @@
-//! The relays of a process: one for each webhook, on a thread of its own, while the process holds
+//! The relays of a process: one for each webhook and ledger, on a thread of its own, while the process holds
 //! the lease to deliver.
 
 use super::{Webhook, WebhookError, patterns};
 use crate::directory::Directory;
 use crate::http::events::EventTranslator;
+use crate::ledgers::LedgerEntry;
 use crate::service::Service;
 use kanjo_auth::files::FileVersion;
 use kanjo_events::{BACKOFF_MAX_DEFAULT_S, Config, Monitor, Relay, RelayError, TIMEOUT_DEFAULT_S};
@@ -22,7 +23,7 @@ const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The webhooks of a manager, by name, each with the monitor of its relay.
+/// The lanes of a manager's webhooks, by name, each with the monitor of its relay.
 pub(crate) type Monitors = BTreeMap<String, (Webhook, Monitor)>;
 
 #[derive(Default)]
@@ -73,14 +74,17 @@ impl Roster {
     /// Reads which webhooks the directory has, and returns them. They stay as they are if it is
     /// unreadable, which the sharing of the settings reports.
     pub(crate) fn update(&self, directory: &Directory, delivers: bool) -> Monitors {
-        let Ok(webhooks) = Webhook::all(directory) else { return self.monitors() };
-        let version = |it: &Webhook| (it.name.clone(), FileVersion::of(&it.settings_file()));
+        let (Ok(webhooks), Ok(settings)) = (Webhook::all(directory), directory.settings()) else {
+            return self.monitors();
+        };
+        let webhooks = Vec::from_iter(webhooks.iter().flat_map(|it| it.lanes(&settings.ledgers)));
+        let version = |it: &Webhook| (it.lane(), FileVersion::of(&it.settings_file()));
         let due = BTreeMap::from_iter(webhooks.iter().filter(|_| delivers).map(version));
         let mut assignment = self.assignment.lock();
         let mut known = std::mem::take(&mut assignment.monitors);
         for webhook in webhooks {
-            let monitor = known.remove(&webhook.name).map(|it| it.1).unwrap_or_default();
-            assignment.monitors.insert(webhook.name.clone(), (webhook, monitor));
+            let monitor = known.remove(&webhook.lane()).map(|it| it.1).unwrap_or_default();
+            assignment.monitors.insert(webhook.lane(), (webhook, monitor));
         }
         if assignment.due != due {
             (assignment.due, assignment.has_changed) = (due, true);
@@ -111,13 +115,20 @@ impl Webhook {
     ) -> Result<(), WebhookError> {
         let settings = self.settings()?;
         let types = patterns(&settings)?;
-        let client = service.client.clone();
+        let ledgers = service.keyring.snapshot().ok().and_then(|it| service.ledgers(&it).ok());
+        let ledger =
+            ledgers.iter().flat_map(|it| it.iter()).find(|it| it.name() == self.ledger.as_deref());
+        let ledger =
+            ledger.ok_or(RelayError::Setting("the settings of its ledger are unusable"))?;
+        let start = |it: &LedgerEntry| settings.starts.get(&it.name).copied().unwrap_or(it.since);
+        let after = ledger.entry.as_ref().map_or(settings.after, start);
+        let (client, ledger) = (ledger.client.clone(), ledger.clone());
         let relay = Relay::open(Config {
             client,
-            translator: Arc::new(EventTranslator { service, types, is_permitted }),
+            translator: Arc::new(EventTranslator { service, ledger, types, is_permitted }),
             destination: Arc::new(self.destination(&settings)?),
             cursor_file: self.cursor_file(),
-            after: Some(settings.after),
+            after: Some(after),
             timeout: Duration::from_secs(TIMEOUT_DEFAULT_S),
             backoff_max: Duration::from_secs(BACKOFF_MAX_DEFAULT_S),
             monitor,
@@ -211,11 +222,11 @@ fn start(
     monitor: Monitor,
     roster: Arc<Roster>,
 ) -> io::Result<Running> {
-    let name = webhook.name.clone();
+    let name = webhook.lane();
     let is_permitted = Box::new(move || roster.permits(&name, version));
     let (stop, stopped) = oneshot::channel();
     let thread = std::thread::Builder::new().name("kanjo-webhook".into()).spawn(move || {
-        let _span = tracing::error_span!("webhook", name = webhook.name).entered();
+        let _span = tracing::error_span!("webhook", name = webhook.lane()).entered();
         if let Err(error) = webhook.run(service, monitor.clone(), is_permitted, stopped)
             && FileVersion::of(&webhook.settings_file()) == version
         {

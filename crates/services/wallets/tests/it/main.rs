@@ -8,6 +8,7 @@ mod administration;
 mod api;
 mod events;
 mod interbank;
+mod ledgers;
 mod limits;
 mod lost_answers;
 mod movements;

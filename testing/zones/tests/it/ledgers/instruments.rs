@@ -131,7 +131,7 @@ fn each_part_of_a_split_arrives_or_returns_by_itself() {
     let parts =
         [(BOB, 10), (CAT, 20), ((0, "bob"), 30)].map(|(at, it)| part(ledgers.wallet(at), it));
     let (token, from, reference) = (ledgers.tokens[0], ledgers.wallet(ANN), String::new());
-    let split = Split { token, from, amount: None, parts: parts.to_vec(), reference };
+    let split = Split { token, from, amount: Some(Amount(60)), parts: parts.to_vec(), reference };
     let mut operations = ledgers.to(0, BOB, Operation::Split(split));
     operations.insert(0, ledgers.payment(ANN, CAT, 1).remove(0));
     ledgers.ok(ANN, operations);
@@ -228,7 +228,7 @@ fn money_is_issued_and_redeemed_on_the_home_ledger_alone() {
 
 #[test]
 fn what_must_be_atomic_on_two_ledgers_is_refused() {
-    let mut ledgers = Ledgers::with(2, |policy, _| policy.seizable = true);
+    let mut ledgers = Ledgers::new();
     let (token, ann, bob) = (ledgers.tokens[0], ledgers.wallet(ANN), ledgers.wallet(BOB));
     let hold = ledgers.hold(ANN, BOB, 100);
     let bundle = Operation::ProposeBundle {
@@ -237,15 +237,12 @@ fn what_must_be_atomic_on_two_ledgers_is_refused() {
         legs: vec![leg(token, ann, bob, 100)],
         expires_ms: hold.expires_ms,
     };
-    let (amount, loss, value_date) = (Amount(1), None, None);
-    let seizure = AdminAction::Seize { token, from: ann, to: bob, amount, loss, value_date };
-    for (signer, operation) in [
-        (ANN, Operation::Reserve(Reserve { agent: None, ..hold.clone() })),
-        (ANN, Operation::Reserve(Reserve { linked: true, ..hold })),
-        (ANN, bundle),
-        ((0, OFFICER), action(seizure)),
+    for operation in [
+        Operation::Reserve(Reserve { agent: None, ..hold.clone() }),
+        Operation::Reserve(Reserve { linked: true, ..hold }),
+        bundle,
     ] {
-        let result = ledgers.run(signer, ledgers.to(0, BOB, operation.clone())).result;
+        let result = ledgers.run(ANN, ledgers.to(0, BOB, operation.clone())).result;
         assert_eq!(result, ResultCode::OtherLedger, "{operation:?}");
     }
 

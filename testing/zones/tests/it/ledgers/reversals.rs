@@ -53,7 +53,7 @@ fn a_refund_that_comes_back_can_be_made_again() {
 fn a_payment_is_reversed_on_its_payee_s_ledger_once() {
     let mut ledgers = Ledgers::new();
     let (debit, credit) = ledgers.paid(ANN, BOB, 100);
-    assert_eq!(ledgers.reverse(0, &debit), ResultCode::OtherLedger);
+    assert_eq!(ledgers.reverse(0, &debit), ResultCode::NotReversible);
 
     assert_eq!(ledgers.refund(BOB, &credit, 30), ResultCode::Ok);
     ledgers.settle();

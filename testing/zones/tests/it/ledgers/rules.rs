@@ -149,3 +149,28 @@ fn the_payer_s_limits_apply_when_it_pays_and_the_payee_s_when_it_is_paid() {
     ledgers.settle();
     assert_eq!([ANN, CAT].map(|it| ledgers.balance(it)), [FUNDS + 200 - 2_000 - FEE, 12_000]);
 }
+
+#[test]
+fn a_shared_user_signs_on_every_ledger_and_pays_its_treasury_without_a_fee() {
+    let mut ledgers = Ledgers::with(2, |policy, chain| {
+        policy.fee.as_mut().unwrap().treasury = Some(chain.wallet("cat"));
+    });
+    let (token, user) = (ledgers.tokens[0], ledgers.chains[0].user("bob"));
+    let share = Operation::ShareUser { token, user };
+    assert_eq!(ledgers.run((0, "bob"), vec![share.clone()]).result, ResultCode::NotPermitted);
+    ledgers.ok((0, OFFICER), vec![share]);
+    ledgers.settle();
+    assert!(ledgers.chains[1].ledger.users().contains(&user));
+    // Its keys still change at home.
+    let rotation = Operation::RotateKeys { user, access: keys_of("bob", 1).0 };
+    ledgers.ok((0, "bob"), vec![rotation]);
+
+    let signers = [(ledgers.chains[0].user("cat"), "cat"), (ledgers.chains[1].user("bob"), "bob")];
+    for (payee, fees) in [((0, "cat"), 0), (ANN, FEE)] {
+        let payment = ledgers.payment(BOB, payee, 100);
+        let transaction = ledgers.chains[1].sign(&signers, payment);
+        assert!(ledgers.chains[1].block(&[transaction])[0].as_ref().unwrap().result.is_ok());
+        assert_eq!(ledgers.balance((1, OFFICER)), fees);
+    }
+    ledgers.audit();
+}

@@ -2,7 +2,9 @@
 
 use super::paths::{ann_to_bob, hold, signed, to_herself};
 use super::{AMOUNT, Movement, Outcome, SHOP, World, submit};
-use crate::economy::{Business, Economy, FUNDS, Financial, YEN, refund, reversal, rows, transfer};
+use crate::economy::{
+    Business, Economy, FUNDS, Financial, YEN, refund, reversal, rows, terms, transfer,
+};
 use kanjo_types::crossing::{Currency, Message};
 use kanjo_types::money::OnInsufficientFunds;
 use kanjo_types::stored::Entry;
@@ -15,11 +17,17 @@ fn yen(zones: &Economy) -> Currency {
 }
 
 /// Shares the token, and returns its number on the other ledger and the shop's wallet there.
-fn share(World { zones, .. }: &mut World) -> (TokenId, WalletId) {
+fn share(World { zones, charter }: &mut World) -> (TokenId, WalletId) {
     zones.fz.open_channel(&zones.bz, YEN, FUNDS);
     let token = zones.bz.join(&zones.fz, YEN, "SHARED", FUNDS);
     zones.bz.carry_from(&zones.fz, yen(zones));
-    (token, zones.bz.wallet(SHOP))
+    let shop = zones.bz.wallet(SHOP);
+    if charter.allow_list {
+        let officer = (zones.fz.user(GOVERNOR), GOVERNOR);
+        let approval = zones.bz.sign(&[officer], vec![terms(token, shop, true, 0)]);
+        zones.bz.block(&[approval]);
+    }
+    (token, shop)
 }
 
 /// Submits an operation whose payee, `wallet`, is on the other ledger.

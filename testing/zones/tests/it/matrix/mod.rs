@@ -383,7 +383,7 @@ fn a_reversal_undoes_the_movements_that_the_page_names() {
             let found = submit(&mut world.zones, side, &[GOVERNOR], reversal);
             let expected: &[&str] = match cell {
                 "yes" if !is_netted => &["ok"],
-                _ => &["not_reversible", "policy_forbids", "bad_evidence", "other_ledger"],
+                _ => &["not_reversible", "policy_forbids", "bad_evidence"],
             };
             if outcome != "ok" || !expected.contains(&found.as_str()) {
                 faults.push(format!("{name} ({way}): {outcome}, then {found}"));

@@ -10,11 +10,13 @@ use crate::ops::zone::client::find_client;
 use crate::transaction::rows::TokenDescription;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::ROW_SCANNED;
-use kanjo_types::crossing::{CHANNELS_MAX, ChannelRecord, Currency};
+use kanjo_types::crossing::{
+    CHANNELS_MAX, ChannelRecord, Currency, FollowedUser, SHARED_USERS_MAX,
+};
 use kanjo_types::money::Role;
 use kanjo_types::outcome::ResultCode;
 use kanjo_types::record::{AuxiliaryRecord as _, RowKey};
-use kanjo_types::{Amount, ClientId, Policy, TokenId, WalletId};
+use kanjo_types::{Amount, ClientId, Policy, TokenId, UserId, WalletId};
 
 pub(crate) fn locate(tx: &mut Transaction<'_>, wallet: WalletId, ledger: ClientId) {
     match tx.writes.located.get_mut(&wallet) {
@@ -81,5 +83,31 @@ pub(crate) fn join_token(
     }
     let token = tx.stage_new_token(description, tx.author(), &Policy::default())?;
     tx.put(ChannelRecord::new(token, (client, home), currency, daily_limit));
+    Ok(())
+}
+
+pub(crate) fn share_user(
+    tx: &mut Transaction<'_>,
+    token: TokenId,
+    user: UserId,
+) -> OperationResult {
+    check_governors_or_operator(tx)?;
+    tx.check_at_home(token)?;
+    tx.keys_of(user).ok_or(ResultCode::UnknownUser)?;
+    let channels = tx.committed().channels_of(token);
+    let channels =
+        channels.filter_map(|it| tx.get::<ChannelRecord>(RowKey::channel(token, it.client)));
+    let channels: Vec<_> = channels.collect();
+    tx.work().add(ROW_SCANNED * channels.len());
+    let shared: Vec<_> = channels.iter().flat_map(|it| &it.users).map(|it| it.id).collect();
+    if shared.contains(&user) {
+        return Ok(());
+    }
+    let mut channel = (*channels.first().ok_or(ResultCode::NoChannel)?).clone();
+    if shared.len() >= SHARED_USERS_MAX {
+        return Err(ResultCode::NotShareable);
+    }
+    channel.users.push(FollowedUser { id: user, revocations: 0 });
+    tx.put(channel);
     Ok(())
 }

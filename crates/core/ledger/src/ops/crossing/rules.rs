@@ -57,6 +57,8 @@ pub(super) fn rules_of(tx: &Transaction<'_>, token: TokenId) -> SharedRules {
     let grants: Vec<_> = grants.collect();
     let holders = grants.iter().flat_map(|grant| grant.holders.iter().copied());
     let users = holders.chain(wallets.iter().map(|it| it.owner)).chain([record.issuer]);
+    let users =
+        users.chain(tx.committed().channels_of(token).flat_map(|it| &it.users).map(|it| it.id));
     let user = |id: UserId| SharedUser {
         id,
         access: guaranteed(tx.keys_of(id), "the users of a token exist").clone(),

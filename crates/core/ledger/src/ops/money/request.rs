@@ -123,13 +123,7 @@ fn check_payee(tx: &Transaction<'_>, to: WalletId) -> OperationResult {
 }
 
 fn check_open(tx: &Transaction<'_>, record: &PaymentRequestRecord) -> OperationResult {
-    match record.status {
-        // The timer can be late, when many fall due at once.
-        PaymentRequestStatus::Open if tx.time_ms() <= record.expires_ms => Ok(()),
-        PaymentRequestStatus::Open | PaymentRequestStatus::Expired => {
-            Err(ResultCode::PaymentRequestExpired)
-        }
-        PaymentRequestStatus::Paid => Err(ResultCode::PaymentRequestPaid),
-        PaymentRequestStatus::Cancelled => Err(ResultCode::PaymentRequestCancelled),
-    }
+    // The timer can be late, when many fall due at once.
+    let late = (tx.time_ms() > record.expires_ms).then_some(ResultCode::PaymentRequestExpired);
+    record.status.failure().or(late).map_or(Ok(()), Err)
 }

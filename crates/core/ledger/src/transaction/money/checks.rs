@@ -47,6 +47,8 @@ impl Transaction<'_> {
                 let delegates = [movement.delegate, movement.caller];
                 let delegates = delegates.map(|it| it.filter(|_| rules.delegate.applies()));
                 self.check_freezes(token, payer, payee, delegates)?;
+                let leaves = movement.is_beneficiary_remote || movement.pays_other_ledger();
+                self.check_token_freeze(token, false, leaves && rules.payee_freeze.applies())?;
             }
             let payee = movement.payee_under(rules.allow_list).filter(|_| policy.allow_list);
             if payee.is_some_and(|payee| !self.terms(payee.home, token).approved) {

@@ -70,7 +70,8 @@ impl<'a> Transaction<'a> {
             return Ok(());
         }
         self.work().add(ROW_SCANNED * self.committed().count(Table::Channels));
-        let mut followed = self.committed().channels().flat_map(|it| &it.users);
+        let mut followed =
+            self.committed().channels().filter(|it| it.leads_home()).flat_map(|it| &it.users);
         if followed.any(|it| it.id == user) { Err(ResultCode::NotHomeLedger) } else { Ok(()) }
     }
 

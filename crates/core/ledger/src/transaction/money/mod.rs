@@ -29,6 +29,7 @@ use crate::transaction::money::reason::{MoveReason, Rule, Rules};
 use crate::transaction::restrictions::Terms;
 use crate::transaction::{OperationResult, Transaction};
 use crate::work::POSTING;
+use kanjo_types::crossing::ChannelRecord;
 use kanjo_types::invariant::guaranteed;
 use kanjo_types::journal::{Account, AccountPair, Posting, PostingKind};
 use kanjo_types::outcome::ResultCode;
@@ -153,6 +154,11 @@ impl Movement {
     /// Returns the wallets of the payer and the payee.
     fn parties(&self) -> [Option<WalletId>; 2] {
         [self.posting.from.wallet(), self.payee()]
+    }
+
+    /// Returns whether it goes to a wallet on another ledger.
+    fn pays_other_ledger(&self) -> bool {
+        matches!(self.posting.to, Account::Remote { wallet: Some(_), .. })
     }
 
     /// Returns the payee, if it is a wallet on this ledger.
@@ -414,16 +420,22 @@ impl Transaction<'_> {
     /// is buying something, and pays the fee.
     fn is_treasury_transfer(&self, movement: &Movement, fee: &Fee) -> bool {
         let Some(treasury) = fee.treasury else { return false };
-        let Posting { kind, item, from, to, .. } = movement.posting;
-        let (
-            Account::Balance(from),
-            Account::Balance(to) | Account::Remote { wallet: Some(to), .. },
-        ) = (from, to)
-        else {
-            return false;
+        let Posting { kind, item, token, from, to, .. } = movement.posting;
+        let Account::Balance(from) = from else { return false };
+        let is_named = match to {
+            Account::Balance(to) => [from, to].contains(&treasury),
+            // Away from home, the fee names the counterpart of the treasury.
+            Account::Remote { wallet: Some(to), .. } => {
+                let first = |chain| WalletId::derive(chain, self.author(), 0);
+                let is_original = |home: &ChannelRecord| {
+                    [to, treasury] == [first(home.peer), first(self.chain())]
+                };
+                from == treasury || self.channel_home(token).is_some_and(is_original)
+            }
+            _ => false,
         };
         (movement.reason, kind, item) == (MoveReason::Transfer, PostingKind::Payment, None)
-            && [from, to].contains(&treasury)
+            && is_named
             && self.owner_of(treasury) == Some(self.author())
     }
 

@@ -122,6 +122,11 @@ impl Ledger {
         Self { genesis, operator, client, node: Some(node), data }
     }
 
+    /// Stops the node for good.
+    pub fn stop(&mut self) {
+        self.node.take().unwrap().stop().unwrap();
+    }
+
     /// Returns the node's data directory.
     pub fn data(&self) -> &Path {
         self.data.path()
