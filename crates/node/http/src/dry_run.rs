@@ -27,7 +27,6 @@ use kanjo_types::journal::{Account, PostingKind};
 use kanjo_types::money::Condition;
 use kanjo_types::record::StateExtra;
 use kanjo_types::stored::Location;
-use kanjo_types::transaction::BODY_VERSION;
 use kanjo_types::{Operation, ResultCode, TransactionBody};
 use serde::Deserialize;
 use std::sync::{Arc, LazyLock};
@@ -63,7 +62,7 @@ pub(super) async fn dry_run(
         return Err(ApiError::bad_request(message, "operations"));
     }
     let body = TransactionBody {
-        version: BODY_VERSION,
+        version: TransactionBody::version_for(&operations),
         chain: api.reader.chain(),
         author,
         valid_until_ms: api.reader.time_ms(),

@@ -156,7 +156,8 @@ pub(super) async fn payment_request(
         let mut draft = None;
         if let Some(it) = &newest {
             let paid = it.payments().find(|&paid| {
-                paid.posting.item == Some(Item::Request(id))
+                // One from another ledger does not name its request.
+                (paid.posting.item == Some(Item::Request(id)) || request.payment == Some(paid.id()))
                     && history.may_read_movement(paid)
                     && !history.yields_to_other_leg(paid, |_| true)
             });

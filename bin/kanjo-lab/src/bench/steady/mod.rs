@@ -11,7 +11,7 @@ use crate::report::{Section, optional};
 use clap::Args;
 use kanjo_cli_devnet::load::{self, LoadOptions};
 use kanjo_cli_kit::context::Context;
-use kanjo_cli_kit::error::{CliError, CliResult};
+use kanjo_cli_kit::error::CliResult;
 use kanjo_cli_kit::external::Binary;
 use kanjo_cli_kit::output::format::{bytes, increase, per_second};
 use kanjo_cli_kit::output::text::{grouped, note};

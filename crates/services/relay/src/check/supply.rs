@@ -100,7 +100,8 @@ impl Reading {
 
 /// Returns `one - other`, for sums that are kept modulo 2¹²⁸.
 fn less(one: u128, other: u128) -> SignedAmount {
-    SignedAmount::between(other, one)
+    const MIDDLE: u128 = 1 << 127;
+    SignedAmount::between(MIDDLE, one.wrapping_sub(other).wrapping_add(MIDDLE))
 }
 
 /// Returns what is wrong with the messages from a ledger, which was read three times, to `receiver`.
