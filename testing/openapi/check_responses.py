@@ -26,6 +26,8 @@ EMPTY_TABLES = {"nettings", "netting_accounts", "relations", "rows", "membership
 EMPTY_TABLES |= {"evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers"}
 # The tests of a move read this one.
 EMPTY_TABLES |= {"origins"}
+# The tests of several ledgers read these.
+EMPTY_TABLES |= {"channels", "channel_packets", "routes"}
 # The guide to key recovery reads this one.
 EMPTY_TABLES |= {"revocations"}
 ZONE_TABLES = ("zone_", "mirror", "bindings")

@@ -8,11 +8,13 @@ import { Amount, Id, Time, TokenSymbol } from "./values";
 
 const COLORS: Record<ledger.PaymentStatus, string> = {
   held: "indigo",
+  pending: "indigo",
   paid: "green",
   captured: "green",
   released: "gray",
   expired: "gray",
   failed: "red",
+  returned: "red",
   partly_refunded: "yellow",
   refunded: "yellow",
   partly_reversed: "red",

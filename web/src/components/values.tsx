@@ -72,7 +72,7 @@ export function TokenSymbol({ token }: { token: ledger.TokenId }) {
   return data ? reveal(data.symbol) : `#${token}`;
 }
 
-/** What a posting says beyond its time and amount: its value date, its interest period, or the other bank. */
+/** What a posting says beyond its time and amount: its value date, its interest period, or the other bank or ledger. */
 export function PostingNotes({ posting: { value_date, item, from, to } }: { posting: ledger.Posting }) {
   const t = useCommon();
   const [bank] = [from, to].flatMap((it) => (typeof it === "object" && "interbank" in it ? [it.interbank.token] : []));
@@ -82,6 +82,7 @@ export function PostingNotes({ posting: { value_date, item, from, to } }: { post
         {t("posting.otherBank")} <TokenSymbol token={bank} />
       </>
     ),
+    [from, to].some((it) => typeof it === "object" && "remote" in it) && t("posting.otherLedger"),
     item && "period" in item && t("posting.period", item.period.period),
     value_date && t("posting.valueDate", { date: value_date }),
   ];
@@ -95,9 +96,10 @@ export function PostingNotes({ posting: { value_date, item, from, to } }: { post
   );
 }
 
-/** Returns the wallet that pays or is paid through an account of the journal, at this bank or another. */
+/** Returns the wallet that pays or is paid through an account of the journal, at any bank and on any ledger. */
 export function walletOf(account: ledger.Account): ledger.WalletId | null {
   if (typeof account === "string" || "netting" in account) return null;
+  if ("remote" in account) return account.remote.wallet;
   return "balance" in account ? account.balance : "reserved" in account ? account.reserved : account.interbank.wallet;
 }
 

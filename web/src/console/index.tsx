@@ -19,6 +19,7 @@ import {
   ScrollText,
   SquareTerminal,
   Stamp,
+  Waypoints,
   Webhook,
 } from "lucide-react";
 import { lazy, Suspense } from "react";
@@ -34,6 +35,7 @@ import { TrialBalancePage } from "./books/TrialBalancePage";
 import { BridgesPage } from "./BridgesPage";
 import { ClusterPage } from "./cluster/ClusterPage";
 import { InterbankPage } from "./InterbankPage";
+import { LedgersPage } from "./LedgersPage";
 import { useManagerUrl } from "./manager";
 import { useT } from "./messages";
 import { NettingPage, NettingsPage } from "./NettingPage";
@@ -54,6 +56,7 @@ export default function Console() {
     { to: "/console", label: t("support.payments"), icon: Headset },
     { to: "/console/approvals", label: t("inbox.title"), icon: Stamp },
     hasManager && { to: "/console/webhooks", label: t("webhooks.title"), icon: Webhook },
+    has("channels") && { to: "/console/ledgers", label: t("channels.title"), icon: Waypoints },
     has("zone_clients") && { to: "/console/zones", label: t("zones.title"), icon: ArrowLeftRight },
     has("interbank_agreements") && { to: "/console/interbank", label: t("interbank.title"), icon: Landmark },
     has("nettings") && { to: "/console/netting", label: t("netting.title"), icon: GitMerge },
@@ -84,6 +87,7 @@ export default function Console() {
               <Route path="approvals" element={<InboxPage />} />
               <Route path="approvals/new" element={<ProposalPage />} />
               <Route path="approvals/:id" element={<ActionPage />} />
+              <Route path="ledgers" element={<LedgersPage />} />
               <Route path="zones" element={<ZonesPage />} />
               <Route path="netting" element={<NettingsPage />} />
               <Route path="netting/:id" element={<NettingPage />} />

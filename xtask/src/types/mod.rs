@@ -81,6 +81,7 @@ const API_ROOTS: &[&str] = &[
     "TimeZoneView",
     "ClusterStatus",
     "Alert",
+    "ChannelList",
     "ZoneList",
     "PacketPage",
     "BindingPage",

@@ -1,4 +1,5 @@
-//! Finds another ledger's light client by its name. A signature covers its id, so the name is proven.
+//! Finds another ledger's light client by its name. A signature covers its id, so the name is
+//! proven.
 
 use crate::listing::unexpected_record;
 use kanjo_cli_kit::context::Session;

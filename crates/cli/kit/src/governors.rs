@@ -72,7 +72,8 @@ pub fn governors(session: &Session) -> CliResult<ApprovalRule> {
     Ok(ApprovalRule { users, threshold: cluster.threshold })
 }
 
-/// Returns a ledger's current membership as proven from `genesis`, and the height of its newest block.
+/// Returns a ledger's current membership as proven from `genesis`, and the height of its newest
+/// block.
 pub fn current_membership(
     session: &Session,
     genesis: &Genesis,

@@ -494,7 +494,8 @@ impl Posting {
     }
 
     /// Returns whether a reversal can return the posting: it paid a wallet from another one, at any
-    /// bank and on any ledger. What completes a reversal or a return, or crosses a bridge, is final.
+    /// bank and on any ledger. What completes a reversal or a return, or crosses a bridge, is
+    /// final.
     #[must_use]
     pub fn is_reversible(&self) -> bool {
         self.from.party().is_some()

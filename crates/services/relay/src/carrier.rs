@@ -106,7 +106,8 @@ impl<'a> Carrier<'a> {
                 None,
             ));
         }
-        // In this order, the receiver is never seen ahead of the sender unless that has lost blocks.
+        // In this order, the receiver is never seen ahead of the sender unless that has lost
+        // blocks.
         let received = self.receiver.channels(None)?;
         let after = (waiting(&self.sent, &received) == 0).then_some(self.sent.height);
         self.sent = self.sender.channels(after)?;

@@ -1,5 +1,5 @@
-//! The relayer behind `kanjo relay`, the reconciliations behind `kanjo zone check` and `kanjo ledgers
-//! check`, and the steps of `kanjo ledgers add`.
+//! The relayer behind `kanjo relay`, the reconciliations behind `kanjo zone check` and `kanjo
+//! ledgers check`, and the steps of `kanjo ledgers add`.
 //!
 //! ```text
 //!  backlog of A ─▶ schedule ─▶ attempt: evidence of A ─▶ B, evidence of B ─▶ A

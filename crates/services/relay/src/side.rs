@@ -92,7 +92,8 @@ impl Side {
         self.account.client.packet_evidence(self.client, epoch, rows).map_err(|it| self.failure(it))
     }
 
-    /// Fetches this ledger's sides of its channels to the other, or waits for a change `after` a height.
+    /// Fetches this ledger's sides of its channels to the other, or waits for a change `after` a
+    /// height.
     pub(crate) fn channels(&self, after: Option<u64>) -> Result<Channels, Failure> {
         match self.account.client.channels_to(self.client, after) {
             // The other zone may run an earlier release, which has no such route.

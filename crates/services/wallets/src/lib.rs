@@ -20,9 +20,9 @@
 //! - Every cache belongs to one timeline of the ledger, and so does what is planned with it.
 //! - An event, also in a [webhook](webhooks), carries the objects that the routes return.
 //! - It serves all [`ledgers`] that share its tokens as if they were one.
-//! - A status of 200 means that the transaction succeeded and is final, and its payees are credited.
-//!   A request that may have had
-//!   an effect, but has no outcome, gets `outcome_unknown` and the transaction id.
+//! - A status of 200 means that the transaction succeeded and is final, and its payees are
+//!   credited. A request that may have had an effect, but has no outcome, gets `outcome_unknown`
+//!   and the transaction id.
 #![forbid(unsafe_code)]
 
 mod batcher;

@@ -152,8 +152,8 @@ impl Manager {
         key.and_then(|key| snapshot.key(key)).cloned().ok_or_else(|| problem::key_missing(user))
     }
 
-    /// Returns a token that a request names, with its proven symbol and decimals. A number is the one
-    /// that it has on the home ledger.
+    /// Returns a token that a request names, with its proven symbol and decimals. A number is the
+    /// one that it has on the home ledger.
     pub(crate) fn token(&self, token: &TokenRef) -> Result<ProvenToken> {
         match token {
             TokenRef::Number(id) => self.same_token(HOME, *id),

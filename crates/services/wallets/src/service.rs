@@ -137,7 +137,8 @@ impl Service {
         Ok(service)
     }
 
-    /// Returns all ledgers by index, after it has opened those that are new or changed in `snapshot`.
+    /// Returns all ledgers by index, after it has opened those that are new or changed in
+    /// `snapshot`.
     pub(crate) fn ledgers(&self, snapshot: &Arc<Snapshot>) -> Result<Ledgers, StartError> {
         let is_current = |(seen, _): &(Weak<Snapshot>, _)| seen.as_ptr() == Arc::as_ptr(snapshot);
         if let Some(known) = Some(self.ledgers.read()).filter(|it| is_current(it)) {

@@ -175,9 +175,10 @@ export async function proveApprovals(
 /** Returns the transaction of a payment's id, or the id of a transaction as it is. */
 export const transactionOf = (id: string) => id.split("-")[0]!;
 
-/** Returns the wallet that pays or is paid through an account, at this bank or another. */
+/** Returns the wallet that pays or is paid through an account, at any bank and on any ledger. */
 export function partyOf(account: ledger.Account): ledger.WalletId | undefined {
   if (typeof account === "string" || "netting" in account) return undefined;
+  if ("remote" in account) return account.remote.wallet ?? undefined;
   return "interbank" in account ? account.interbank.wallet : "balance" in account ? account.balance : account.reserved;
 }
 
@@ -260,7 +261,7 @@ export async function proveOnlyFreeze(kanjo: Kanjo, token: ledger.TokenId, targe
 
 function isReversible({ kind, from, to }: ledger.Posting): boolean {
   const paysWallet = typeof to !== "string" && "balance" in to;
-  const isFinal = ["reversal", "claim", "bridge"].includes(kind);
+  const isFinal = ["reversal", "claim", "bridge", "return"].includes(kind);
   return paysWallet && !isFinal && ![undefined, partyOf(to)].includes(partyOf(from));
 }
 

@@ -62,10 +62,11 @@ async function prove(kanjo: Kanjo, id: string, options: { signal: AbortSignal })
     const [own, other] = isDebit ? [from, to] : [to, from];
     // Between banks, the operation names only the payer's token, and each bank's account stands for a wallet.
     const isBank = entry.account === "interbank";
+    const standsIn = isBank || entry.account === "remote";
     const payerToken = isDebit ? (isBank ? token : entry.token) : (entry.counterparty_token ?? entry.token);
     ensureSame(
       "a payment",
-      [payerToken, entry.amount_minor, isBank ? own : entry.wallet, entry.counterparty, entry.reference],
+      [payerToken, entry.amount_minor, standsIn ? own : entry.wallet, entry.counterparty, entry.reference],
       [token, amount, own, other, reference],
     );
   }

@@ -46,8 +46,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Ledger {
-    /// Starts the ledger `number` in `dir`, without accounts or a quota. Its cluster must be dropped
-    /// first, so that its groups are empty.
+    /// Starts the ledger `number` in `dir`, without accounts or a quota. Its cluster must be
+    /// dropped first, so that its groups are empty.
     pub fn start(args: &LedgersArgs, dir: &Path, number: usize) -> CliResult<(Self, TestCluster)> {
         let name = |node| format!("kanjo-bench-{number}-{node}");
         let groups = (0..args.nodes).map(|it| ControlGroup::create(&args.control_group, &name(it)));

@@ -32,6 +32,7 @@ pages! {
     guides_interbank: "docs/guides/interbank.md",
     guides_java: "docs/guides/java.md",
     guides_key_recovery: "docs/guides/key-recovery.md",
+    guides_ledgers: "docs/guides/ledgers.md",
     guides_lending: "docs/guides/lending.md",
     guides_limits: "docs/guides/limits.md",
     guides_marketplace: "docs/guides/marketplace.md",

@@ -5,7 +5,7 @@ use super::left_behind::{Kind, LeftBehind, Thing};
 use super::source::Recorded;
 use super::user_tables::UserTables;
 use kanjo_api::journal::PaymentLabel;
-use kanjo_cli_kit::error::CliResult;
+use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_types::carry::{CarriedBalance, CarriedLabel, CarriedTransaction, CarryStep};
 use kanjo_types::invariant::{guaranteed, narrow};
 use kanjo_types::journal::{Account, AccountPair, Balances, Posting, PostingKind};
@@ -17,7 +17,9 @@ use kanjo_types::record::TokenRecord;
 use kanjo_types::record::auxiliary::{ActionRecord, ActionStatus, Freeze, FreezeRecord, Links};
 use kanjo_types::transaction::LEDGER;
 use kanjo_types::zone::binding::is_zone_wallet_number;
-use kanjo_types::{ActionId, Amount, Hash, Record, TokenId, TransactionId, UserId, WalletId};
+use kanjo_types::{
+    ActionId, Amount, Hash, Record, Table, TokenId, TransactionId, UserId, WalletId,
+};
 use std::collections::{BTreeMap, HashMap};
 
 /// A transaction with more rows and postings is carried in parts. Its operations implied much that
@@ -58,6 +60,13 @@ impl Filter {
     pub(super) fn add(&mut self, recorded: Recorded) -> CliResult {
         let Recorded { id, time_ms, author, rows, standing, postings, labels, .. } = recorded;
         self.time_ms = time_ms;
+        // Its balances do not add up to its supply, and the others would go on trusting the old
+        // one.
+        if standing.iter().any(|(table, _)| *table == Table::Channels) {
+            let message = "the ledger shares a token with others, so it cannot be carried alone";
+            return Err(CliError::new("cannot_carry", message)
+                .hint("to change its machines, restore a backup or replace its members"));
+        }
         standing.into_iter().for_each(|row| self.left_behind.update(row));
         let rows: Vec<_> = rows.into_iter().filter_map(|row| self.carried_row(row)).collect();
         self.counts.transactions += u64::from(!rows.is_empty() || !postings.is_empty());

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(super) type Row = (Table, Value);
 
 /// The tables whose rows can be left behind.
-pub(super) const TABLES: [Table; 14] = [
+pub(super) const TABLES: [Table; 15] = [
     Table::PendingPayments,
     Table::PaymentRequests,
     Table::Bundles,
@@ -26,6 +26,7 @@ pub(super) const TABLES: [Table; 14] = [
     Table::Bridges,
     Table::BridgeTokens,
     Table::EvmAccounts,
+    Table::Channels,
 ];
 
 /// A kind of thing that is left behind.
@@ -196,6 +197,8 @@ mod tests {
             "bridge_transfers",
             "revocations",
             "origins",
+            "channel_packets",
+            "routes",
         ];
         assert_eq!(Vec::from_iter(others), expected);
     }

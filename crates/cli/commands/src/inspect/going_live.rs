@@ -37,6 +37,10 @@ pub(super) fn warnings(client: &Client, home: &Home, book: &AddressBook) -> Warn
     let mut tokens = client.tokens()?;
     // The ledger's own token is not meant for customers' money.
     tokens.retain(|it| it.symbol != "VSM");
+    // A token's home sets its rules. A node of an earlier release has no channels.
+    let (channels, chain) =
+        (client.channels(None).unwrap_or_default().channels, genesis.chain_id());
+    tokens.retain(|token| !channels.iter().any(|it| it.token == token.id && it.home != chain));
     tokens.truncate(CHECKED_MAX);
     // A node of an earlier release does not know that table.
     if client.origin().ok().flatten().is_some_and(|it| !it.is_finished) {

@@ -211,8 +211,8 @@ pub fn pay_with(
     })
 }
 
-/// Waits a moment for the payee's ledger, and returns whether the payment is still pending. Fails if
-/// it has come back.
+/// Waits a moment for the payee's ledger, and returns whether the payment is still pending. Fails
+/// if it has come back.
 fn await_credit(session: &Session, sent: &SendOutcome) -> CliResult<bool> {
     let SendOutcome::Recorded { id: transaction, .. } = *sent else { return Ok(false) };
     let deadline = Instant::now() + CREDIT_WAIT;

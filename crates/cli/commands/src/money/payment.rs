@@ -61,7 +61,7 @@ pub struct SearchArgs {
     #[arg(long, value_name = "SYMBOL")]
     token: Option<String>,
     /// The present status: captured, partly_refunded, refunded, partly_reversed or reversed; for a
-    /// payment also paid or failed; for a hold also held, released or expired.
+    /// payment also paid, failed, pending or returned; for a hold also held, released or expired.
     #[arg(long)]
     status: Option<PaymentStatus>,
     /// Only those from this time on: a UTC time, or a duration before now such as 7d.

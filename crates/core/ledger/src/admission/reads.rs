@@ -13,7 +13,8 @@ use kanjo_types::{Operation, TokenId, TransactionBody, UserId, WalletId};
 type StateKey = (WalletId, TokenId);
 
 /// The rows that a payment names. A payment is one transfer, which may have further signers, the
-/// ledger of its payee and a label. That is what the Wallets Manager and the SDKs send for an order.
+/// ledger of its payee and a label. That is what the Wallets Manager and the SDKs send for an
+/// order.
 #[derive(Clone, Copy)]
 pub(crate) struct Payment<'a> {
     /// The wallet states of the payer and the payee.

@@ -271,7 +271,8 @@ pub(crate) fn apply(tx: &mut Transaction<'_>, operation: &Operation) -> Operatio
         Operation::PurgeRelation { relation, .. } if is_system => {
             purge_relation(price(0)?, *relation)
         }
-        // Validation already refuses these from clients. `execute` applies notices and sends packets.
+        // Validation already refuses these from clients. `execute` applies notices and sends
+        // packets.
         Operation::ExpirePending { .. }
         | Operation::ExpireRequest { .. }
         | Operation::RunSchedule { .. }

@@ -7,7 +7,8 @@
 //!  acknowledged: the packet is emptied ◀──── relayer ───── its side of the channel
 //! ```
 //! Two ledgers have one [channel](ChannelRecord) for each token that they share. Its messages are
-//! numbered from 1, and applied in that order. Nothing times out. `spec/crossings.md` has the rules.
+//! numbered from 1, and applied in that order. Nothing times out. `spec/crossings.md` has the
+//! rules.
 //!
 //! # Invariants
 //! - Only a token's home ledger issues and redeems it, so the supply there is the whole supply.

@@ -766,7 +766,8 @@ pub enum Operation {
         daily_limit: Amount,
     },
     /// Gives a user a copy on every ledger that has the token, as its officers have. The copy has
-    /// the same id, and its keys follow those here. Signed like `register_zone`, on the token's home.
+    /// the same id, and its keys follow those here. Signed like `register_zone`, on the token's
+    /// home.
     ShareUser {
         /// The token, which must have a channel.
         token: TokenId,

@@ -209,8 +209,8 @@ impl TransactionBody {
         }
     }
 
-    /// Verifies that channels are opened in transactions of their own. The rules of a token can then
-    /// rely on those that it had before the transaction.
+    /// Verifies that channels are opened in transactions of their own. The rules of a token can
+    /// then rely on those that it had before the transaction.
     fn check_channels(&self) -> Result<(), RefusalError> {
         let opens = |it: &Operation| {
             matches!(it, Operation::OpenChannel { .. } | Operation::JoinToken { .. })

@@ -106,10 +106,14 @@ fn generate_vectors() -> Vec<Vector> {
         .chain(zones::operations())
         .chain(values::banking::operations())
         .chain(contracts::operations())
-        .chain(values::carry::operations());
+        .chain(values::carry::operations())
+        .chain(values::crossing::operations());
     for (name, operation) in user_operations.chain(money::of_the_ledger()).chain(cluster::notices())
     {
         all.push(vector("Operation", name, &operation, &[]));
+    }
+    for (name, posting) in values::crossing::postings() {
+        all.push(vector("Posting", name, &posting, &[]));
     }
     all.push(vector("Evidence", "of a payment", &money::evidence(), &[]));
     for (name, signed) in [
@@ -132,7 +136,8 @@ fn generate_vectors() -> Vec<Vector> {
         .chain(zones::records())
         .chain(contracts::records())
         .chain(values::banking::records())
-        .chain(values::carry::records());
+        .chain(values::carry::records())
+        .chain(values::crossing::records());
     for (name, record) in records().into_iter().chain(auxiliary_records) {
         let mut derived = vec![("hash", record.hash().to_string())];
         if let Some((table, key)) = record.table_and_key() {

@@ -4,11 +4,12 @@
 //!  supply = the balances on all ledgers + the money in transit
 //! ```
 //! The balances of one ledger are its supply less the positions of its channels. Its members check
-//! that in every block, and so does an audit. What remains is that no ledger has credited money that
-//! another has not debited, or has dropped money that it has acknowledged.
+//! that in every block, and so does an audit. What remains is that no ledger has credited money
+//! that another has not debited, or has dropped money that it has acknowledged.
 //!
 //! The ledgers move on meanwhile, so all are read three times. What B has received from A in the
-//! second round must lie between what A had seen acknowledged in the first, and had sent in the last.
+//! second round must lie between what A had seen acknowledged in the first, and had sent in the
+//! last.
 
 use super::reader::{Reader, single};
 use super::{CheckError, Source};
@@ -104,7 +105,8 @@ fn less(one: u128, other: u128) -> SignedAmount {
     SignedAmount::between(MIDDLE, one.wrapping_sub(other).wrapping_add(MIDDLE))
 }
 
-/// Returns what is wrong with the messages from a ledger, which was read three times, to `receiver`.
+/// Returns what is wrong with the messages from a ledger, which was read three times, to
+/// `receiver`.
 fn fault_of(
     [before, sender, after]: [&Reading; 3],
     receiver: &Reading,

@@ -124,8 +124,8 @@ impl Manager {
         Ok(view)
     }
 
-    /// Completes the entries of a statement that have crossed. Those of a ledger that does not answer
-    /// say that their labels are unavailable.
+    /// Completes the entries of a statement that have crossed. Those of a ledger that does not
+    /// answer say that their labels are unavailable.
     pub(super) fn complete_entries(&self, entries: &mut [JournalEntry]) -> Result<()> {
         let origins = Vec::from_iter(entries.iter().filter_map(|it| it.origin));
         let mut debits = BTreeMap::new();
@@ -170,8 +170,9 @@ impl Manager {
         })
     }
 
-    /// Waits for the ledgers to which a transaction has paid. `returns` is what the watch showed before
-    /// it was submitted: if that has not changed, nothing has come back, and no node need be asked.
+    /// Waits for the ledgers to which a transaction has paid. `returns` is what the watch showed
+    /// before it was submitted: if that has not changed, nothing has come back, and no node need be
+    /// asked.
     pub(super) async fn await_credits(&self, receipt: &mut Receipt, returns: Option<u64>) {
         let is_up =
             |client| self.ledger_behind(client).is_none_or(|it| !it.watch.sight().is_down());
@@ -187,8 +188,8 @@ impl Manager {
         }
     }
 
-    /// Returns a receipt whose movements say what has become of them, and the status of its response
-    /// unless all are credited. Fails if all have come back.
+    /// Returns a receipt whose movements say what has become of them, and the status of its
+    /// response unless all are credited. Fails if all have come back.
     pub(super) fn delivered(&self, receipt: &Receipt) -> Result<(Receipt, Option<StatusCode>)> {
         let mut movements =
             receipt.movements.clone().map_or_else(|| self.movements_at(receipt.at), Ok)?;

@@ -1,6 +1,6 @@
 //! Ids and cursors that span ledgers. That of another ledger than the home starts with its name, as
-//! in `west:12-0-0`, and a cursor joins one part for each ledger with `~`. With one ledger, both are
-//! therefore the node's own.
+//! in `west:12-0-0`, and a cursor joins one part for each ledger with `~`. With one ledger, both
+//! are therefore the node's own.
 
 use crate::ledgers::Ledger;
 use kanjo_api::events::{EventId, EventIdError};
@@ -120,7 +120,8 @@ kanjo_api::text_schema!(
 );
 
 impl EventCursor {
-    /// Returns its place on a ledger. On one that it lacks, that is before the manager's first event.
+    /// Returns its place on a ledger. On one that it lacks, that is before the manager's first
+    /// event.
     pub(super) fn on(&self, ledger: &Ledger) -> EventId {
         let start = ledger.entry.as_ref().map_or(EventId::START, |it| it.since);
         self.0.on(ledger).copied().unwrap_or(start)

@@ -60,7 +60,8 @@ pub(super) struct DryRun {
     /// Its movements. If it would fail, none is made, and the list ends with the one that failed.
     movements: Vec<Movement>,
     /// False if it pays a wallet that the manager does not hold, at another bank or on another
-    /// ledger. A payee may then still be frozen, closed, not approved or at its balance limit, and a bank at its limit.
+    /// ledger. A payee may then still be frozen, closed, not approved or at its balance limit, and
+    /// a bank at its limit.
     is_complete: bool,
 }
 

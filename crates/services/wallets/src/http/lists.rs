@@ -73,8 +73,9 @@ pub(super) fn timeline(steps: Vec<PaymentStep>, decimals: u8) -> Vec<Step> {
 }
 
 impl Manager {
-    /// Returns a page of a list that has the items of one `ledger`, or else of all. `fetch` returns a
-    /// node's page for a cursor and a limit, and `convert` those that are shown, with their times.
+    /// Returns a page of a list that has the items of one `ledger`, or else of all. `fetch` returns
+    /// a node's page for a cursor and a limit, and `convert` those that are shown, with their
+    /// times.
     pub(super) fn list<V, T>(
         &self,
         parameters: &ListParameters,

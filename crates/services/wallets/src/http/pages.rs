@@ -72,8 +72,8 @@ impl Manager {
         Ok((items, progress.cursor()))
     }
 
-    /// Merges the ledgers' lists, newest first. `fetch` returns a node's page of at most a number of
-    /// items, and `convert` those that the manager shows, with their times.
+    /// Merges the ledgers' lists, newest first. `fetch` returns a node's page of at most a number
+    /// of items, and `convert` those that the manager shows, with their times.
     pub(super) fn merged<V, T>(
         &self,
         (cursor, limit): (Option<&str>, usize),

@@ -6,8 +6,8 @@
 //! # Invariants
 //! - The manager's user has the same id on all of them, and its treasury is on the home.
 //! - A ledger is never removed, so it keeps its index while the process runs.
-//! - A request runs on the ledger of whoever pays. That ledger alone has its idempotency key and its
-//!   external id, so a repeat finds them.
+//! - A request runs on the ledger of whoever pays. That ledger alone has its idempotency key and
+//!   its external id, so a repeat finds them.
 //! - With one ledger, nothing here makes a request or starts a thread.
 
 mod placement;

@@ -1,8 +1,8 @@
 //! Finds the ledger on which a request runs.
 //!
-//! A route is written for one ledger. As soon as it knows its payer, it [settles](Manager::settle_on)
-//! on that one's ledger, and is run again there if that is another. A route that starts from the id
-//! of a hold or the like is tried on each ledger until one has it.
+//! A route is written for one ledger. As soon as it knows its payer, it
+//! [settles](Manager::settle_on) on that one's ledger, and is run again there if that is another. A
+//! route that starts from the id of a hold or the like is tried on each ledger until one has it.
 
 use super::Ledger;
 use crate::manager::Manager;

@@ -3,8 +3,9 @@
 //! ```text
 //! settings/parked/NAME/ID/EVENT   settings/position/NAME/ID   settings/webhook/NAME/
 //! ```
-//! The progress on a further ledger has `NAME@LEDGER` in place of `NAME`. `ID` tells a webhook from an earlier one of the same name. Entries are sent in the order of
-//! their names, which is the order above.
+//! The progress on a further ledger has `NAME@LEDGER` in place of `NAME`. `ID` tells a webhook from
+//! an earlier one of the same name. Entries are sent in the order of their names, which is the
+//! order above.
 //!
 //! # Invariants
 //! - No process gets a cursor before the parked events that it has passed, nor a webhook before

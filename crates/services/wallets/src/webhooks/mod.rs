@@ -65,7 +65,8 @@ pub struct WebhookSettings {
     pub types: Vec<String>,
     /// The id after which delivery began.
     pub after: EventId,
-    /// The same on the further ledgers, by name. On one that is missing, it began when that was added.
+    /// The same on the further ledgers, by name. On one that is missing, it began when that was
+    /// added.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub starts: BTreeMap<String, EventId>,
     /// How they are sent.

@@ -1,5 +1,5 @@
-//! The relays of a process: one for each webhook and ledger, on a thread of its own, while the process holds
-//! the lease to deliver.
+//! The relays of a process: one for each webhook and ledger, on a thread of its own, while the
+//! process holds the lease to deliver.
 
 use super::{Webhook, WebhookError, patterns};
 use crate::directory::Directory;

@@ -10,7 +10,9 @@ use crate::log::archive::read_stub;
 use crate::log::error::ScanError;
 use crate::log::prepare::Preparer;
 use crate::log::read::{ActiveSegment, LogReader, SealedSegment, Shared, Tier};
-use crate::log::rewrite::{DAMAGED_SUFFIX, Rewrite, keep_damaged, listed_blocks, read_leniently};
+use crate::log::rewrite::{
+    DAMAGED_SUFFIX, Rewrite, keep_damaged, listed_blocks, read_leniently, read_start,
+};
 use crate::log::scan::Scan;
 use crate::log::segment::{SegmentHeader, segment_name, sidecar_name};
 use crate::log::sidecar;
@@ -132,10 +134,9 @@ impl LogReader {
             }
             Some(Segment::Active { header, table, end_offset }) => {
                 let path = shared.dir.join(segment_name(header.start.height));
-                let bytes = read_leniently(&*shared.disk, &path)?;
-                let used = bytes.get(..end_offset as usize).unwrap_or(&bytes).to_vec();
-                // What follows `end_offset` may be in the middle of an append.
-                let scan = Scan::of_file(bytes, &path, &header);
+                // What follows `end_offset` is blank, or in the middle of an append.
+                let (used, file_bytes) = read_start(&*shared.disk, &path, end_offset)?;
+                let scan = Scan::of_start((used.clone(), file_bytes), &path, &header);
                 let is_valid = scan.is_some_and(|scan| scan.end as u64 >= end_offset);
                 let condition = condition(&used, &table, is_valid, header.is_rewritten);
                 Scrub {

@@ -40,12 +40,22 @@ impl Block {
 /// Reads a file from the device. A missing file is empty, and a page that the device cannot read
 /// is filled with ones, which no checksum accepts.
 pub(super) fn read_leniently(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
+    read_start(disk, path, u64::MAX).map(|(bytes, _)| bytes)
+}
+
+/// Does the same for the first `bytes_max` bytes, and returns the length of the file too.
+pub(super) fn read_start(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes_max: u64,
+) -> io::Result<(Vec<u8>, u64)> {
     let file = match disk.open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
         opened => opened?,
     };
     let len = file.byte_len()?;
-    let mut bytes = vec![0; usize::try_from(len).map_err(|_| io::ErrorKind::FileTooLarge)?];
+    let wanted = usize::try_from(len.min(bytes_max)).map_err(|_| io::ErrorKind::FileTooLarge)?;
+    let mut bytes = vec![0; wanted];
     if file.read_exact_at(&mut bytes, 0).is_err() {
         for (page, offset) in bytes.chunks_mut(PAGE_BYTES).zip((0..).step_by(PAGE_BYTES)) {
             match file.read_exact_at(page, offset) {
@@ -54,7 +64,7 @@ pub(super) fn read_leniently(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>
             }
         }
     }
-    Ok(bytes)
+    Ok((bytes, len))
 }
 
 /// Returns the blocks that `table` lists in a segment's bytes, with placeholders for damaged ones.

@@ -61,8 +61,18 @@ impl<'a> Scan<'a> {
     /// Scans the bytes of a file. Returns `None` if they have another header or length, or their
     /// frames are out of order.
     pub(crate) fn of_file(bytes: Vec<u8>, path: &'a Path, header: &SegmentHeader) -> Option<Self> {
+        let file_bytes = bytes.len() as u64;
+        Self::of_start((bytes, file_bytes), path, header)
+    }
+
+    /// Does the same for the start of a file, which is given with the length of the whole.
+    pub(crate) fn of_start(
+        (bytes, file_bytes): (Vec<u8>, u64),
+        path: &'a Path,
+        header: &SegmentHeader,
+    ) -> Option<Self> {
         let is_same =
-            SegmentHeader::decode(&bytes) == Ok(*header) && bytes.len() as u64 == header.file_bytes;
+            SegmentHeader::decode(&bytes) == Ok(*header) && file_bytes == header.file_bytes;
         is_same.then(|| Self::of_bytes(bytes, path, header).ok())?
     }
 

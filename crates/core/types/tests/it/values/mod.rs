@@ -7,6 +7,7 @@ pub mod banking;
 pub mod carry;
 pub mod cluster;
 pub mod contracts;
+pub mod crossing;
 pub mod money;
 pub mod netting;
 pub mod quota;
