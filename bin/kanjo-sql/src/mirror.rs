@@ -15,7 +15,7 @@ use kanjo_http::monitor::{self, Monitored};
 use kanjo_runtime::settings::ConfigArg;
 use kanjo_sql_mirror::{
     CheckReport, DatabaseAddress, Difference, DifferenceKind, Endpoints, Mirror, MirrorError,
-    Options, Partitioning, Progress, Status,
+    Options, Partitioning, Progress, Schemas, Status,
 };
 use kanjo_sql_server::FollowError;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -81,6 +81,10 @@ struct DatabaseArgs {
     /// password itself].
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Start the names of the mirror's schemas with this, as in west_kanjo, so that the database
+    /// can hold several ledgers.
+    #[arg(long, value_name = "NAME")]
+    prefix: Option<Schemas>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -129,7 +133,8 @@ impl DatabaseArgs {
                 None => variable("PGPASSWORD").map(Zeroizing::new),
             };
         let password = password.as_ref().map(|it| it.as_bytes());
-        DatabaseAddress::parse(&url, password).map_err(cli_error)
+        let address = DatabaseAddress::parse(&url, password).map_err(cli_error)?;
+        Ok(address.with_schemas(self.prefix.clone().unwrap_or_default()))
     }
 
     fn endpoints(&self, ctx: &Context) -> CliResult<Endpoints> {

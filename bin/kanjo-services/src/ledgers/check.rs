@@ -50,9 +50,7 @@ fn print(report: &SupplyReport) {
 
 /// Runs `kanjo ledgers check`.
 pub(super) fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
-    if args.trust.trusted_header().is_some() {
-        return Err(CliError::usage("--trusted-header cannot apply to several ledgers"));
-    }
+    super::refuse_trusted_header(&args.trust)?;
     let mut files =
         args.files.iter().map(|file| read_genesis(file)).collect::<CliResult<Vec<_>>>()?;
     let mut seen = std::collections::BTreeSet::new();

@@ -3,6 +3,7 @@
 
 mod add;
 mod check;
+mod proof;
 mod relay;
 mod status;
 
@@ -15,6 +16,7 @@ use kanjo_cli_kit::governors::GovernArgs;
 use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::submit::print_sent;
+use kanjo_cli_kit::trust::TrustArgs;
 use kanjo_client::Client;
 use kanjo_types::money::Role;
 use kanjo_types::{ChainId, Operation};
@@ -35,6 +37,10 @@ pub enum LedgersCommand {
     Status,
     /// Prove that the balances and the money in transit add up to the supply.
     Check(check::CheckArgs),
+    /// Fetch the proofs of the debit and the credit of a payment between two ledgers.
+    Prove(proof::ProveArgs),
+    /// Verify those proofs offline, trusting only the two genesis files.
+    Verify(proof::VerifyArgs),
     /// Change how much another ledger may bring into the one at --node, and end a halt.
     Limit(LimitArgs),
 }
@@ -65,8 +71,15 @@ pub fn ledgers(ctx: &Context, command: &LedgersCommand) -> CliResult {
         LedgersCommand::Relay(args) => relay::relay(ctx, args),
         LedgersCommand::Status => status::status(ctx),
         LedgersCommand::Check(args) => check::check(ctx, args),
+        LedgersCommand::Prove(args) => proof::prove(ctx, args),
+        LedgersCommand::Verify(args) => proof::verify(ctx, args),
         LedgersCommand::Limit(args) => limit(ctx, args),
     }
+}
+
+fn refuse_trusted_header(trust: &TrustArgs) -> CliResult {
+    let refusal = |_| Err(CliError::usage("--trusted-header cannot apply to several ledgers"));
+    trust.trusted_header().map_or(Ok(()), refusal)
 }
 
 fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {

@@ -193,6 +193,9 @@ impl Manager {
                 party.customer.is_some_and(|it| self.snapshot.settings.abandoned.contains(&it));
             return Ok((!is_abandoned).then_some(party));
         }
+        if self.has_several_ledgers() && self.service.home.watch.sight().is_down() {
+            return self.anywhere(|it| it.proven_customer(external_id));
+        }
         // That only says where to look. The proof decides who it is.
         let ledger =
             if self.has_several_ledgers() { self.ledger_of_id(external_id)? } else { Some(HOME) };

@@ -52,7 +52,8 @@ pub(super) const STATUS: View =
 
 impl View {
     pub(super) fn create(&self, database: &Database) -> Result<()> {
-        database.run(&format!("CREATE VIEW {} AS {}", self.name, self.query))
+        database
+            .run(&database.schemas.adapt(&format!("CREATE VIEW {} AS {}", self.name, self.query)))
     }
 }
 
@@ -113,13 +114,15 @@ impl Partitioning {
             days.iter().filter_map(|day| self.period(day * DAY_MS)).collect();
         for (first, next) in periods {
             for table in LogTable::ALL.map(LogTable::name) {
-                let name = format!("kanjo_mirror.{table}_{}", first.number());
+                let name =
+                    database.schemas.name(format_args!("kanjo_mirror.{table}_{}", first.number()));
+                let table = database.schemas.builtin(table);
                 if database.value("SELECT to_regclass($1) IS NULL", &[&name])? {
                     // Unlike `PARTITION OF`, this does not wait for the table's readers.
                     database.run(&format!(
-                        "CREATE TABLE {name} (LIKE kanjo.{table});
+                        "CREATE TABLE {name} (LIKE {table});
                          ALTER TABLE {name} REPLICA IDENTITY FULL;
-                         ALTER TABLE kanjo.{table} ATTACH PARTITION {name}
+                         ALTER TABLE {table} ATTACH PARTITION {name}
                             FOR VALUES FROM ('{first}') TO ('{next}')"
                     ))?;
                 }
@@ -157,28 +160,26 @@ pub(super) fn state_tables() -> impl Iterator<Item = &'static RowTable> {
 
 /// Creates the tables, and fills the state tables from the snapshot's records.
 pub(super) fn create(database: &Database) -> Result<()> {
-    database.run("CREATE SCHEMA kanjo")?;
+    let schemas = &database.schemas;
+    database.run(&format!("CREATE SCHEMA {}", schemas.name("kanjo")))?;
     for table in state_tables() {
         let columns = definitions(table.columns.iter().map(|it| (it.name, it.kind, it.nullable)));
-        let name = table.name;
-        database
-            .run(&format!("CREATE TABLE kanjo.{name} ({columns}, kanjo_key bytea NOT NULL)"))?;
+        let name = schemas.builtin(table.name);
+        database.run(&format!("CREATE TABLE {name} ({columns}, kanjo_key bytea NOT NULL)"))?;
         records::scan(database, table.table, records::ALL_KEYS, None, |page| {
             insert(database, table, page)
         })?;
-        database.run(&format!(
-            "ALTER TABLE kanjo.{name} ADD PRIMARY KEY (kanjo_key); ANALYZE kanjo.{name}"
-        ))?;
+        database.run(&format!("ALTER TABLE {name} ADD PRIMARY KEY (kanjo_key); ANALYZE {name}"))?;
     }
     for table in LogTable::ALL {
-        let (name, columns) = (table.name(), definitions(table.columns()));
+        let (name, columns) = (schemas.builtin(table.name()), definitions(table.columns()));
         // Under a publication, a table without a key refuses updates unless it has an identity.
         database.run(&format!(
-            "CREATE TABLE kanjo.{name} ({columns}) PARTITION BY RANGE (time);
-             ALTER TABLE kanjo.{name} REPLICA IDENTITY FULL"
+            "CREATE TABLE {name} ({columns}) PARTITION BY RANGE (time);
+             ALTER TABLE {name} REPLICA IDENTITY FULL"
         ))?;
     }
-    database.run(include_str!("builtin.sql"))?;
+    database.run(&schemas.adapt(include_str!("builtin.sql")))?;
     BALANCES.create(database)
 }
 
@@ -204,16 +205,18 @@ pub(super) fn move_grant(
 /// Changes the role that reads the ledger's own tables and the status.
 pub(super) fn set_reader(database: &Database, old: Option<&str>, new: Option<&str>) -> Result<()> {
     if let Some(role) = new {
-        database.run(&format!("GRANT USAGE ON SCHEMA kanjo, kanjo_mirror TO {}", quote(role)))?;
+        let [builtin, own] = ["kanjo", "kanjo_mirror"].map(|it| database.schemas.name(it));
+        database.run(&format!("GRANT USAGE ON SCHEMA {builtin}, {own} TO {}", quote(role)))?;
     }
     let names = STATE_TABLES.into_iter().chain(LogTable::ALL.map(LogTable::name));
-    let tables: String = names.map(|name| format!("kanjo.{name}, ")).collect();
-    move_grant(database, &format!("{tables}kanjo.balances, kanjo_mirror.status"), old, new)
+    let tables: String = names.map(|table| format!("kanjo.{table}, ")).collect();
+    let objects = database.schemas.adapt(&format!("{tables}kanjo.balances, kanjo_mirror.status"));
+    move_grant(database, &objects, old, new)
 }
 
-pub(super) fn layout(table: &RowTable) -> Layout {
+pub(super) fn layout(database: &Database, table: &RowTable) -> Layout {
     let columns = ["kanjo_key"].into_iter().chain(table.columns.iter().map(|it| it.name));
-    Layout::new(format_args!("kanjo.{}", table.name), 1, columns)
+    Layout::new(database.schemas.builtin(table.name), 1, columns)
 }
 
 /// Formats a row of a state table. Only `balances` needs the row's token among `tokens`.
@@ -236,7 +239,7 @@ pub(super) fn line<'l>(
 
 fn insert(database: &Database, table: &RowTable, versions: &Versions<'_>) -> Result<()> {
     let (mut buffer, tokens) = (Line::default(), TokenCache::new());
-    database.copy_in(&layout(table), |sink| {
+    database.copy_in(&layout(database, table), |sink| {
         versions.iter().try_for_each(|(key, it)| sink(line(table, key, it, &tokens, &mut buffer)?))
     })
 }
@@ -248,7 +251,7 @@ pub(super) fn replace(
     versions: &Versions<'_>,
 ) -> Result<()> {
     let replaced = versions.iter().filter(|(_, it)| it.row.record.version() > 1);
-    let name = format!("kanjo.{}", table.name);
+    let name = database.schemas.builtin(table.name);
     records::delete(database, &name, "true", replaced.map(|(key, _)| key))?;
     insert(database, table, versions)
 }
@@ -261,8 +264,8 @@ pub(super) fn add_retired(
     mut versions: Versions<'_>,
 ) -> Result<()> {
     let query = format!(
-        "SELECT kanjo_key, height, position FROM kanjo.{} WHERE kanjo_key = ANY($1)",
-        table.name
+        "SELECT kanjo_key, height, position FROM {} WHERE kanjo_key = ANY($1)",
+        database.schemas.builtin(table.name)
     );
     for row in database.query(&query, &[&records::key_bytes(versions.keys())])? {
         versions.remove(&records::place_of(&row)?.0);

@@ -1,7 +1,7 @@
 //! The cursor: the mirror's position in the ledger, and the status that is derived from it.
 //!
 //! # Invariants
-//! - An advisory lock elects one writer for a database.
+//! - An advisory lock elects one writer for a mirror.
 //! - Each transaction also increments the cursor's revision from the value that its writer knows,
 //!   so even two writers that both believe that they hold the lock cannot both commit.
 
@@ -32,21 +32,22 @@ const WRITER_SETTINGS: &str = "SET idle_session_timeout = '2min';
 
 /// Makes the connection the database's only writer.
 pub(super) fn lock(database: Database) -> Result<Database> {
-    if !database.value::<bool>(LOCK, &[])? {
+    if !database.value::<bool>(&database.schemas.adapt(LOCK), &[])? {
         return Err(MirrorError::Busy);
     }
     database.run(WRITER_SETTINGS).map(|()| database)
 }
 
 fn exists(database: &Database) -> Result<bool> {
-    let query = "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'kanjo_mirror')";
-    database.value(query, &[])
+    let query = "SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname::text = $1)";
+    database.value(query, &[&database.schemas.name("kanjo_mirror")])
 }
 
 /// Shows a failure in the status.
 pub(super) fn report_problem(database: &Database, message: &str) -> Result<()> {
     if exists(database)? {
-        database.execute("UPDATE kanjo_mirror.cursor SET problem = $1", &[&message])?;
+        let update = database.schemas.adapt("UPDATE kanjo_mirror.cursor SET problem = $1");
+        database.execute(&update, &[&message])?;
     }
     Ok(())
 }
@@ -90,8 +91,10 @@ impl Cursor {
         if !exists(database)? {
             return Ok(None);
         }
-        let query = "SELECT *, (extract(epoch FROM as_of) * 1000)::bigint AS as_of_ms
-            FROM kanjo_mirror.cursor";
+        let query = &database.schemas.adapt(
+            "SELECT *, (extract(epoch FROM as_of) * 1000)::bigint AS as_of_ms
+            FROM kanjo_mirror.cursor",
+        );
         let rows = database.query(query, &[])?;
         let [row] = rows.as_slice() else { return Err(MirrorError::Damaged("the cursor")) };
         let format: i32 = row.try_get("format")?;
@@ -150,11 +153,12 @@ impl Cursor {
         partitioning: Partitioning,
     ) -> Result<Self> {
         database.transaction(|| {
-            database.run(include_str!("cursor.sql"))?;
+            database.run(&format!("CREATE SCHEMA {}", database.schemas.name("kanjo_mirror")))?;
+            database.run(&database.schemas.adapt(include_str!("cursor.sql")))?;
             builtin::STATUS.create(database)?;
-            let insert = "INSERT INTO kanjo_mirror.cursor (format, chain, timeline, partitioning,
+            let insert = &database.schemas.adapt("INSERT INTO kanjo_mirror.cursor (format, chain, timeline, partitioning,
                     height, snapshot_height, ledger_height, header_hash, history_hash, snapshot_page)
-                VALUES ($1, $2, $3, $4, $5, $5, $5, $6, $6, 0)";
+                VALUES ($1, $2, $3, $4, $5, $5, $5, $6, $6, 0)");
             let (chain, hash) = (node.chain.to_string(), node.header_hash.to_string());
             let (timeline, height) = (bigint(node.timeline), bigint(node.height));
             let period = partitioning.name();
@@ -197,11 +201,13 @@ impl Cursor {
     }
 
     fn save(&self, database: &Database) -> Result<()> {
-        let update = "UPDATE kanjo_mirror.cursor SET revision = $1, timeline = $2, reader = $3,
+        let update = &database.schemas.adapt(
+            "UPDATE kanjo_mirror.cursor SET revision = $1, timeline = $2, reader = $3,
                 height = $4, header_hash = $5, snapshot_page = $6, snapshot_height = $7,
                 history_from = $8, history_hash = $9, is_backfilling = $10, ledger_height = $11,
                 as_of = $12, problem = $13, format = $14
-            WHERE revision + 1 = $1";
+            WHERE revision + 1 = $1",
+        );
         let changed = database.execute(
             update,
             &[
@@ -268,8 +274,10 @@ impl Status {
     }
 
     pub(super) fn read(database: &Database) -> Result<Self> {
-        let query = "SELECT *, (extract(epoch FROM as_of) * 1000)::bigint AS as_of_ms,
-            (extract(epoch FROM lag) * 1000)::bigint AS lag_ms FROM kanjo_mirror.status";
+        let query = &database.schemas.adapt(
+            "SELECT *, (extract(epoch FROM as_of) * 1000)::bigint AS as_of_ms,
+            (extract(epoch FROM lag) * 1000)::bigint AS lag_ms FROM kanjo_mirror.status",
+        );
         let rows = database.query(query, &[])?;
         let [row] = rows.as_slice() else { return Err(MirrorError::Damaged("the cursor")) };
         Ok(Self {

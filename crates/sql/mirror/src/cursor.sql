@@ -1,5 +1,3 @@
-CREATE SCHEMA kanjo_mirror;
-
 CREATE TABLE kanjo_mirror.cursor (
     format integer PRIMARY KEY,
     revision bigint NOT NULL DEFAULT 0,

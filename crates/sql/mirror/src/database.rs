@@ -2,6 +2,7 @@
 
 use super::copy::Layout;
 use super::error::{MirrorError, Result, describe};
+use super::schemas::Schemas;
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use kanjo_access::client::ClientTls;
@@ -34,6 +35,7 @@ const SETTINGS: &str = "SET search_path = pg_catalog; SET TimeZone = 'UTC';
 pub struct DatabaseAddress {
     config: Config,
     tls: ClientTls,
+    schemas: Schemas,
 }
 
 fn is_local(config: &Config) -> bool {
@@ -103,7 +105,13 @@ impl DatabaseAddress {
         config.keepalives_idle(SILENCE_MAX / 2).keepalives_interval(SILENCE_MAX / 6);
         config.keepalives_retries(3);
         let tls = authorities.map_or_else(ClientTls::unverified, ClientTls::verified)?;
-        Ok(Self { config, tls })
+        Ok(Self { config, tls, schemas: Schemas::default() })
+    }
+
+    /// Names one of several mirrors in the database.
+    #[must_use]
+    pub fn with_schemas(self, schemas: Schemas) -> Self {
+        Self { schemas, ..self }
     }
 }
 
@@ -145,10 +153,12 @@ pub(super) type Parameters<'a> = &'a [&'a (dyn ToSql + Sync)];
 pub(super) struct Database {
     client: Client,
     runtime: Runtime,
+    pub schemas: Schemas,
 }
 
 impl Database {
-    pub(super) fn connect(DatabaseAddress { config, tls }: &DatabaseAddress) -> Result<Self> {
+    pub(super) fn connect(address: &DatabaseAddress) -> Result<Self> {
+        let DatabaseAddress { config, tls, schemas } = address;
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime =
             runtime.worker_threads(1).thread_name("kanjo-database").enable_all().build()?;
@@ -162,7 +172,7 @@ impl Database {
             runtime.spawn(connection);
             client
         };
-        let database = Self { client, runtime };
+        let database = Self { client, runtime, schemas: schemas.clone() };
         database.run(SETTINGS)?;
         let is_suitable = "SELECT current_setting('server_encoding') = 'UTF8'
             AND current_setting('server_version_num')::int >= 150000";

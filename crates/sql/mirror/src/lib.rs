@@ -28,6 +28,7 @@ mod log_rows;
 mod migration;
 mod records;
 mod revisions;
+mod schemas;
 mod shape;
 mod snapshot;
 mod user_tables;
@@ -39,6 +40,7 @@ pub use check::{CheckReport, Difference, DifferenceKind, ProofCheck, check};
 pub use cursor::Status;
 pub use database::DatabaseAddress;
 pub use error::MirrorError;
+pub use schemas::Schemas;
 
 use database::Database;
 use error::Result;

@@ -63,13 +63,13 @@ impl LogTable {
         }
     }
 
-    pub(super) fn layout(self) -> Layout {
+    pub(super) fn layout(self, database: &Database) -> Layout {
         let key_columns = match self {
             Self::Blocks | Self::Payments => 1,
             Self::Journal => 4,
         };
         let names = self.columns().into_iter().map(|(name, ..)| name);
-        Layout::new(format_args!("kanjo.{}", self.name()), key_columns, names)
+        Layout::new(database.schemas.builtin(self.name()), key_columns, names)
     }
 }
 
@@ -114,7 +114,9 @@ fn load_payers(
     keys: &BTreeSet<RowKey>,
 ) -> Result<BTreeMap<WalletId, (UserId, u64)>> {
     let mut payers = BTreeMap::new();
-    let query = "SELECT id, owner, height FROM kanjo.wallets WHERE kanjo_key = ANY($1)";
+    let query = &database
+        .schemas
+        .adapt("SELECT id, owner, height FROM kanjo.wallets WHERE kanjo_key = ANY($1)");
     if !keys.is_empty() {
         for row in database.query(query, &[&records::key_bytes(keys)])? {
             let (id, owner): (&str, &str) = (row.try_get("id")?, row.try_get("owner")?);
@@ -173,7 +175,7 @@ impl<'a> LogRows<'a> {
     /// Inserts the rows of all log tables.
     pub(super) fn insert(&self, database: &Database, history: &mut OldBlocks<'_>) -> Result<()> {
         LogTable::ALL.into_iter().try_for_each(|table| {
-            database.copy_in(&table.layout(), |sink| self.lines(table, history, sink))
+            database.copy_in(&table.layout(database), |sink| self.lines(table, history, sink))
         })
     }
 

@@ -21,7 +21,7 @@ pub(super) fn migrate(database: &Database) -> Result<()> {
     let exists = "SELECT EXISTS (SELECT FROM pg_attribute
         WHERE attrelid = to_regclass($1) AND attname::text = $2)";
     for (table, column) in states.chain(logs) {
-        let table = format!("kanjo.{table}");
+        let table = database.schemas.builtin(table);
         if let Some(old) = Suffix::of(column).and_then(|suffix| suffix.stem(column))
             && database.value(exists, &[&table, &old])?
         {

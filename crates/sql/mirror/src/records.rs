@@ -17,14 +17,17 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-pub(super) const RECORDS: &str = "kanjo_mirror.records";
-
 /// The tables whose records are kept after the snapshot.
 pub(super) const KEPT: [Table; 5] =
     [Table::Tokens, Table::Books, Table::Refunds, Table::Relations, Table::Rows];
 
 /// Number of records that a scan holds. A row of a user table has up to 128 KiB.
 const PAGE_RECORDS: usize = 512;
+
+/// Returns the name of the table.
+pub(super) fn name(database: &Database) -> String {
+    database.schemas.name("kanjo_mirror.records")
+}
 
 /// Returns whether the mirror has a ledger table in any form.
 pub(super) fn is_mirrored(table: Table) -> bool {
@@ -82,7 +85,7 @@ impl<'a> Changes<'a> {
             let rows = versions.iter().map(|(key, it)| StoredRecord::of(*key, it));
             replace(database, *table, &rows.collect::<Vec<_>>())?;
         }
-        delete(database, RECORDS, &of_table(Table::Rows), &self.retired)
+        delete(database, &name(database), &of_table(Table::Rows), &self.retired)
     }
 }
 
@@ -117,9 +120,9 @@ impl<'a> StoredRecord<'a> {
     }
 }
 
-pub(super) fn layout() -> Layout {
+pub(super) fn layout(database: &Database) -> Layout {
     let columns = ["kanjo_key", "kind", "height", "position", "record_hash", "lease_tag", "record"];
-    Layout::new(RECORDS, 1, columns)
+    Layout::new(name(database), 1, columns)
 }
 
 /// Returns the condition for the records of a table.
@@ -160,10 +163,11 @@ pub(super) fn delete<'k>(
 
 /// Inserts or replaces records, which have distinct keys.
 pub(super) fn replace(database: &Database, table: Table, rows: &[StoredRecord<'_>]) -> Result<()> {
-    delete(database, RECORDS, &of_table(table), rows.iter().map(|it| &it.key))?;
+    delete(database, &name(database), &of_table(table), rows.iter().map(|it| &it.key))?;
     let mut line = Line::default();
-    database
-        .copy_in(&layout(), |sink| rows.iter().try_for_each(|it| sink(it.line(table, &mut line))))
+    database.copy_in(&layout(database), |sink| {
+        rows.iter().try_for_each(|it| sink(it.line(table, &mut line)))
+    })
 }
 
 /// Reads the key and the location from a row of `records` or of a state table.
@@ -200,7 +204,8 @@ pub(super) fn get<'k>(
     if keys.is_empty() {
         return Ok(Vec::new());
     }
-    let query = format!("SELECT record FROM {RECORDS} WHERE {kind} AND kanjo_key = ANY($1)");
+    let query =
+        format!("SELECT record FROM {} WHERE {kind} AND kanjo_key = ANY($1)", name(database));
     database.query(&query, &[&keys])?.iter().map(record_of).collect()
 }
 
@@ -216,9 +221,10 @@ pub(super) fn scan(
     let staged =
         lease_tag.map(|tag| format!("AND lease_tag = {}", bigint(tag))).unwrap_or_default();
     let query = format!(
-        "SELECT kanjo_key, height, position, record FROM {RECORDS}
+        "SELECT kanjo_key, height, position, record FROM {}
          WHERE {} AND kanjo_key > $1 AND kanjo_key <= $2 {staged}
          ORDER BY kanjo_key LIMIT {PAGE_RECORDS}",
+        name(database),
         of_table(table)
     );
     // The lower bound of a table or of a relation is never a row's key.

@@ -36,9 +36,11 @@ pub(super) fn apply(
         match &row.record {
             _ if row.record.version() > 1 => {}
             Record::Token(token) => {
-                let update = "UPDATE kanjo.payment_statuses SET symbol = $2,
+                let update = &database.schemas.adapt(
+                    "UPDATE kanjo.payment_statuses SET symbol = $2,
                         display_amount = amount_minor * ('1e-' || $3::bigint)::numeric
-                    WHERE symbol IS NULL AND token = $1";
+                    WHERE symbol IS NULL AND token = $1",
+                );
                 let (id, decimals) = (i64::from(token.id.0), i64::from(token.decimals));
                 database.execute(update, &[&id, &token.symbol, &decimals])?;
             }
@@ -52,8 +54,10 @@ pub(super) fn apply(
 /// Moves default value dates to the time zone of the books. The days' bounds are computed here,
 /// because the database may have other time zone rules.
 fn revise_value_dates(database: &Database, books: &BooksRecord) -> Result<()> {
-    let query = "SELECT (extract(epoch FROM min(time)) * 1000)::bigint AS first,
-        (extract(epoch FROM max(time)) * 1000)::bigint AS last FROM kanjo.blocks";
+    let query = &database.schemas.adapt(
+        "SELECT (extract(epoch FROM min(time)) * 1000)::bigint AS first,
+        (extract(epoch FROM max(time)) * 1000)::bigint AS last FROM kanjo.blocks",
+    );
     let Some(row) = database.query(query, &[])?.pop() else { return Ok(()) };
     let Some((first_ms, last_ms)) = optional(&row, "first")?.zip(optional(&row, "last")?) else {
         return Ok(());
@@ -65,9 +69,9 @@ fn revise_value_dates(database: &Database, books: &BooksRecord) -> Result<()> {
     let starts: Vec<_> =
         starts.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms)).collect();
     let date = format!("date '{first}' + width_bucket(time, $2::timestamptz[])");
-    for table in ["journal", "payment_statuses"] {
+    for table in ["journal", "payment_statuses"].map(|it| database.schemas.builtin(it)) {
         let update = format!(
-            "UPDATE kanjo.{table} SET value_date = {date}
+            "UPDATE {table} SET value_date = {date}
              WHERE token = $1 AND NOT has_own_value_date AND value_date <> {date}"
         );
         database.execute(&update, &[&bigint(books.token.0.into()), &starts])?;
@@ -92,7 +96,8 @@ fn revise_statuses(database: &Database, changes: &Changes<'_>) -> Result<()> {
         return Ok(());
     }
     // The row does not say whether the payment was a capture, which matters if all of it stands.
-    let update = "UPDATE kanjo.payment_statuses p
+    let update = &database.schemas.adapt(
+        "UPDATE kanjo.payment_statuses p
         SET status = CASE WHEN n.status = 'paid' AND p.kind = 'capture' THEN 'captured'
                 ELSE n.status END,
             refunded_minor = n.refunded, reversed_minor = n.reversed
@@ -100,6 +105,7 @@ fn revise_statuses(database: &Database, changes: &Changes<'_>) -> Result<()> {
             AS n (id, status, refunded, reversed)
         WHERE p.transaction_id = ANY($1) AND p.id = n.id
             AND ((p.refunded_minor, p.reversed_minor) <> (n.refunded, n.reversed)
-                OR n.status = 'returned')";
+                OR n.status = 'returned')",
+    );
     database.execute(update, &[&ids, &payments, &statuses, &refunded, &reversed]).map(drop)
 }

@@ -89,16 +89,16 @@ pub(super) struct Shape<'a> {
 impl<'a> Shape<'a> {
     /// Returns the shape of a relation, if it is a table that exists. To format its rows, use
     /// [`Self::load`].
-    pub(super) fn of(record: &'a RelationRecord) -> Option<Self> {
+    pub(super) fn of(database: &Database, record: &'a RelationRecord) -> Option<Self> {
         let definition = match &record.kind {
             RelationKind::Table(definition) => (!record.dropped).then_some(definition)?,
             RelationKind::View(_) | RelationKind::Sequence(_) | RelationKind::Schema => {
                 return None;
             }
         };
-        let mut schema = format!("ledger_{}", record.schema);
+        let mut schema = database.schemas.name(format_args!("ledger_{}", record.schema));
         if schema.len() > RELATION_NAME_MAX {
-            schema = format!("ledger{:.32}", digest(&record.schema));
+            schema = database.schemas.name(format_args!("ledger{:.32}", digest(&record.schema)));
         }
         let reserved = || PROOF_COLUMNS.map(|(name, _)| name).into_iter().chain(SYSTEM_COLUMNS);
         let column = |(position, column): (u16, &Column)| {
@@ -125,7 +125,7 @@ impl<'a> Shape<'a> {
         database: &Database,
         record: &'a RelationRecord,
     ) -> super::Result<Option<Self>> {
-        let Some(shape) = Self::of(record) else { return Ok(None) };
+        let Some(shape) = Self::of(database, record) else { return Ok(None) };
         let keys: Vec<_> = enums::types_of(shape.definition).map(RowKey::relation).collect();
         let found = records::get(database, Table::Relations, &keys)?;
         let types: BTreeMap<_, _> = relations(found.iter())

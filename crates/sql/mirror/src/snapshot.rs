@@ -13,7 +13,7 @@ use super::cursor::Cursor;
 use super::database::Database;
 use super::error::{MirrorError, Result};
 use super::ledger::{DecodedBlock, Ledger, OldBlocks, follow_chain};
-use super::records::{self, Changes, KEPT, RECORDS, RowVersion, StoredRecord, Versions};
+use super::records::{self, Changes, KEPT, RowVersion, StoredRecord, Versions};
 use kanjo_api::feed::{FeedRow, RowContent};
 use kanjo_proof::Proof;
 use kanjo_types::record::{RowKey, Table};
@@ -64,7 +64,7 @@ pub(super) fn step(
         builtin::create(database)?;
         let kept = KEPT.map(|table| i16::from(table as u8));
         database.execute(
-            &format!("DELETE FROM {RECORDS} WHERE kind <> ALL($1)"),
+            &format!("DELETE FROM {} WHERE kind <> ALL($1)", records::name(database)),
             &[&kept.as_slice()],
         )?;
         (cursor.snapshot_height, cursor.is_backfilling) = (None, true);
@@ -79,7 +79,7 @@ fn restart(database: &Database, ledger: &Ledger, cursor: &mut Cursor) -> Result<
     let tip = ledger.client.feed_tip()?;
     (cursor.height, cursor.header_hash) = (tip.height, tip.header_hash);
     (cursor.snapshot_page, cursor.snapshot_height) = (Some(0), Some(tip.height));
-    database.run(&format!("TRUNCATE {RECORDS}"))
+    database.run(&format!("TRUNCATE {}", records::name(database)))
 }
 
 fn copy_page(database: &Database, rows: &[FeedRow]) -> Result<()> {
@@ -104,8 +104,9 @@ fn copy_page(database: &Database, rows: &[FeedRow]) -> Result<()> {
 /// once.
 fn incomplete(database: &Database) -> Result<Places> {
     let query = format!(
-        "SELECT kind, kanjo_key, height, position FROM {RECORDS} WHERE record IS NULL
-         ORDER BY height LIMIT {COMPLETED_PER_STEP}"
+        "SELECT kind, kanjo_key, height, position FROM {} WHERE record IS NULL
+         ORDER BY height LIMIT {COMPLETED_PER_STEP}",
+        records::name(database)
     );
     let place = |row: &tokio_postgres::Row| {
         let kind: i16 = row.try_get("kind")?;

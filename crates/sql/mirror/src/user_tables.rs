@@ -24,7 +24,6 @@ use kanjo_types::row::{relation_bounds, relation_of_key};
 use kanjo_types::{RelationId, codec};
 use std::collections::{BTreeMap, BTreeSet};
 
-const REJECTED_ROWS: &str = "kanjo_mirror.rejected_rows";
 /// The key of the advisory lock that a change to a table's definition holds.
 const DDL_LOCK: &str = "1801547370, 2";
 /// The classes of SQLSTATEs for a value and a size that PostgreSQL does not support.
@@ -49,8 +48,10 @@ struct Registration {
 
 impl Registration {
     fn load(database: &Database, relation: RelationId) -> Result<Option<Self>> {
-        let query = "SELECT record, problem IS NOT NULL AS is_rejected, reader, labels_digest
-            FROM kanjo_mirror.user_tables WHERE relation = $1";
+        let query = &database.schemas.adapt(
+            "SELECT record, problem IS NOT NULL AS is_rejected, reader, labels_digest
+            FROM kanjo_mirror.user_tables WHERE relation = $1",
+        );
         let Some(row) = database.query(query, &[&i64::from(relation.0)])?.pop() else {
             return Ok(None);
         };
@@ -63,8 +64,8 @@ impl Registration {
     }
 
     /// Returns the shape of the table that exists in the database.
-    fn shape(&self) -> Option<Shape<'_>> {
-        Shape::of(&self.record).filter(|_| !self.is_rejected)
+    fn shape(&self, database: &Database) -> Option<Shape<'_>> {
+        Shape::of(database, &self.record).filter(|_| !self.is_rejected)
     }
 }
 
@@ -129,7 +130,10 @@ impl UserTables<'_> {
         if changed.is_empty() {
             return Ok(users);
         }
-        let query = "SELECT relation FROM kanjo_mirror.user_tables WHERE enum_types && $1";
+        let query = &self
+            .database
+            .schemas
+            .adapt("SELECT relation FROM kanjo_mirror.user_tables WHERE enum_types && $1");
         for row in self.database.query(query, &[&changed])? {
             if let Some(old) = Registration::load(self.database, withheld::relation_of(&row)?)?
                 && let Some(new) = Shape::load(self.database, &old.record)?
@@ -181,10 +185,14 @@ impl UserTables<'_> {
 
     /// Says so if one of the tables needs a name that a table other than these still has.
     fn name_conflict(self, records: &[&RelationRecord]) -> Result<Option<String>> {
-        let names = Vec::from_iter(records.iter().filter_map(|it| Some(Shape::of(it)?.table())));
+        let names = Vec::from_iter(
+            records.iter().filter_map(|it| Some(Shape::of(self.database, it)?.table())),
+        );
         let numbers = Vec::from_iter(records.iter().map(|it| i64::from(it.number.0)));
-        let query = "SELECT min(mirror_name) || ' is the name of another table, which is blocked'
-            FROM kanjo_mirror.user_tables WHERE mirror_name = ANY($1) AND relation <> ALL($2)";
+        let query = &self.database.schemas.adapt(
+            "SELECT min(mirror_name) || ' is the name of another table, which is blocked'
+            FROM kanjo_mirror.user_tables WHERE mirror_name = ANY($1) AND relation <> ALL($2)",
+        );
         self.database.value(query, &[&names, &numbers])
     }
 
@@ -197,7 +205,7 @@ impl UserTables<'_> {
         let behind = withheld::list(database, withheld::BEHIND)?;
         for record in records {
             // A reader knows the table by its new name, which another one may have had.
-            let by_name = file_of(Shape::of(record).map(|it| it.table()))?;
+            let by_name = file_of(Shape::of(self.database, record).map(|it| it.table()))?;
             let own = file_of(withheld::table_of(database, record.number)?)?;
             before.push((by_name.or(own), withheld::release(database, record.number)?));
         }
@@ -211,13 +219,17 @@ impl UserTables<'_> {
         Ok(filled)
     }
 
+    fn rejected_rows(self) -> String {
+        self.database.schemas.name("kanjo_mirror.rejected_rows")
+    }
+
     fn reader_of(&self, record: &RelationRecord) -> Option<&str> {
         self.reader.filter(|_| has_rights(record, &[], RIGHT_SELECT))
     }
 
     /// Returns whether a relation's table is missing, or has other grants than it should.
     pub(super) fn is_outdated(self, record: &RelationRecord) -> Result<bool> {
-        if Shape::of(record).is_none() {
+        if Shape::of(self.database, record).is_none() {
             return Ok(false);
         }
         Ok(Registration::load(self.database, record.number)?
@@ -235,7 +247,10 @@ impl UserTables<'_> {
         let mut steps = Vec::new();
         for record in records {
             let old = Registration::load(self.database, record.number)?;
-            let name = match (old.as_ref().and_then(Registration::shape), Shape::of(record)) {
+            let name = match (
+                old.as_ref().and_then(|it| it.shape(self.database)),
+                Shape::of(self.database, record),
+            ) {
                 (Some(old), Some(new)) if old.table() == new.table() => Some(old.table()),
                 (Some(old), Some(_)) => {
                     let name = random_name("kanjo_")?;
@@ -250,7 +265,10 @@ impl UserTables<'_> {
         let mut filled = BTreeSet::new();
         for (record, old, name) in steps {
             let relation = i64::from(record.number.0);
-            let delete = "DELETE FROM kanjo_mirror.user_tables WHERE relation = $1";
+            let delete = &self
+                .database
+                .schemas
+                .adapt("DELETE FROM kanjo_mirror.user_tables WHERE relation = $1");
             self.database.execute(delete, &[&relation])?;
             if let Some(new) = Shape::load(self.database, record)?
                 && self.define_table(
@@ -267,8 +285,10 @@ impl UserTables<'_> {
 
     fn drop_table(self, table: &str, relation: RelationId) -> Result<()> {
         let rows = records::between(keys_of(relation));
-        self.database
-            .run(&format!("DROP TABLE IF EXISTS {table}; DELETE FROM {REJECTED_ROWS} WHERE {rows}"))
+        self.database.run(&format!(
+            "DROP TABLE IF EXISTS {table}; DELETE FROM {} WHERE {rows}",
+            self.rejected_rows()
+        ))
     }
 
     /// Alters the table that has the given name now, or else creates it anew, or else rejects it.
@@ -283,7 +303,7 @@ impl UserTables<'_> {
         let (mut is_altered, mut is_filled, mut problem, mut granted) = (false, true, None, None);
         let labels = new.labels_digest();
         if let Some((registration, name)) = old
-            && let Some(old) = registration.shape()
+            && let Some(old) = registration.shape(self.database)
         {
             let has_old_rows = is_behind || registration.labels_digest != labels;
             let alter = || self.alter(name, &old, new, has_old_rows).map(|it| is_filled = it);
@@ -309,7 +329,10 @@ impl UserTables<'_> {
                 move_grant(database, &new.table(), granted, reader)?;
             }
         }
-        let insert = "INSERT INTO kanjo_mirror.user_tables VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
+        let insert = &self
+            .database
+            .schemas
+            .adapt("INSERT INTO kanjo_mirror.user_tables VALUES ($1, $2, $3, $4, $5, $6, $7, $8)");
         let bytes = codec::to_bytes(&Record::Relation(Box::new(record.clone())));
         let (number, name) = (i64::from(record.number.0), problem.is_none().then(|| new.table()));
         let types = Vec::from_iter(enums::types_of(new.definition).map(|it| i64::from(it.0)));
@@ -393,8 +416,11 @@ impl UserTables<'_> {
         let missing_indexes = self.drop_indexes(new)?;
         let (statements, mut needs_fill) = column_changes(old, new, &random_name("kanjo_")?);
         needs_fill |= has_old_rows;
-        let rejected =
-            format!("FROM {REJECTED_ROWS} WHERE {}", records::between(keys_of(new.record.number)));
+        let rejected = format!(
+            "FROM {} WHERE {}",
+            self.rejected_rows(),
+            records::between(keys_of(new.record.number))
+        );
         if !statements.is_empty() {
             needs_fill |=
                 database.value::<bool>(&format!("SELECT EXISTS (SELECT {rejected})"), &[])?;
@@ -429,7 +455,7 @@ impl UserTables<'_> {
         shape: &Shape<'_>,
         rows: impl Iterator<Item = (&'r RowKey, &'r RowVersion<'v>)> + Clone,
     ) -> Result<()> {
-        for table in [shape.table().as_str(), REJECTED_ROWS] {
+        for table in &[shape.table(), self.rejected_rows()] {
             records::delete(self.database, table, "true", rows.clone().map(|(key, _)| key))?;
         }
         self.insert(shape, rows)
@@ -477,8 +503,8 @@ impl UserTables<'_> {
 
     fn reject(self, shape: &Shape<'_>, key: &RowKey, problem: &str) -> Result<()> {
         // The problem can quote a private value, so it is not logged.
-        tracing::warn!(table = %shape.table(), "a row cannot be mirrored; see {REJECTED_ROWS}");
-        let insert = format!("INSERT INTO {REJECTED_ROWS} VALUES ($1, $2, left($3, 500))");
+        tracing::warn!(table = %shape.table(), "a row cannot be mirrored; see {rejected}");
+        let insert = format!("INSERT INTO {rejected} VALUES ($1, $2, left($3, 500))");
         let (relation, problem) = (i64::from(shape.record.number.0), problem.replace('\0', " "));
         self.database.execute(&insert, &[&key.0.0.as_slice(), &relation, &problem]).map(drop)
     }

@@ -35,14 +35,17 @@ pub(super) fn relation_of(row: &tokio_postgres::Row) -> Result<RelationId> {
 
 /// Returns the withheld tables that meet a condition.
 pub(super) fn list(database: &Database, condition: &str) -> Result<BTreeSet<RelationId>> {
-    let query = format!("SELECT relation FROM kanjo_mirror.withheld_tables WHERE {condition}");
+    let table = database.schemas.name("kanjo_mirror.withheld_tables");
+    let query = format!("SELECT relation FROM {table} WHERE {condition}");
     database.query(&query, &[])?.iter().map(relation_of).collect()
 }
 
 /// Returns the present name of a relation's table, if there is one.
 pub(super) fn table_of(database: &Database, relation: RelationId) -> Result<Option<String>> {
-    let query = "SELECT min(mirror_name) FROM kanjo_mirror.user_tables
-        WHERE relation = $1 AND to_regclass(mirror_name) IS NOT NULL";
+    let query = &database.schemas.adapt(
+        "SELECT min(mirror_name) FROM kanjo_mirror.user_tables
+        WHERE relation = $1 AND to_regclass(mirror_name) IS NOT NULL",
+    );
     database.value(query, &[&i64::from(relation.0)])
 }
 
@@ -66,17 +69,21 @@ pub(super) fn withhold(
     }
     // An attempt can fail only after it has filled a large table, and payments wait meanwhile. The
     // pause limits attempts to about a tenth of the mirror's time.
-    let upsert = "INSERT INTO kanjo_mirror.withheld_tables AS old
+    let upsert = &database.schemas.adapt(
+        "INSERT INTO kanjo_mirror.withheld_tables AS old
         VALUES ($1, $2, $3, clock_timestamp() + greatest('1 s', 10 * (clock_timestamp() - now())),
             pg_current_xact_id())
         ON CONFLICT (relation) DO UPDATE SET readers = old.readers || excluded.readers,
-            problem = excluded.problem, retry_at = excluded.retry_at";
+            problem = excluded.problem, retry_at = excluded.retry_at",
+    );
     database.execute(upsert, &[&i64::from(relation.0), &readers, &problem]).map(drop)
 }
 
 /// Gives a table back to its readers. Returns whether it was withheld.
 pub(super) fn release(database: &Database, relation: RelationId) -> Result<bool> {
-    let delete = "DELETE FROM kanjo_mirror.withheld_tables WHERE relation = $1 RETURNING readers";
+    let delete = &database
+        .schemas
+        .adapt("DELETE FROM kanjo_mirror.withheld_tables WHERE relation = $1 RETURNING readers");
     let Some(row) = database.query(delete, &[&i64::from(relation.0)])?.pop() else {
         return Ok(false);
     };

@@ -14,7 +14,7 @@ use super::holds::HoldDetails;
 use super::movements::{PaymentDetails, wallets_of};
 use super::payment_requests::PaymentRequest;
 use super::schedules::Schedule;
-use crate::ledgers::{HOME, Ledger};
+use crate::ledgers::Ledger;
 use crate::manager::{Manager, Mode};
 use crate::parties::Party;
 use crate::problem::{self, Result};
@@ -459,7 +459,7 @@ pub(super) async fn list(
         let limit = limit.map_or(PAGE_DEFAULT, NonZeroUsize::get).min(PAGE_MAX);
         let mut list = EventList { events: Vec::new(), next_after: after, has_more: false };
         // The events of a ledger that has stopped follow once it is back.
-        let is_read = |it: &&Arc<Ledger>| it.index == HOME || !it.watch.sight().is_down();
+        let is_read = |it: &&Arc<Ledger>| !it.watch.sight().is_down();
         let ledgers = Vec::from_iter(manager.ledgers.iter().filter(is_read));
         for (left, ledger) in (1..=ledgers.len()).rev().zip(ledgers.iter().rev()) {
             let share = limit.saturating_sub(list.events.len()).div_ceil(left);

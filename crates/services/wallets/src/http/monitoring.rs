@@ -70,6 +70,10 @@ fn readiness(Api { service, sharing, .. }: &Api) -> Readiness {
     if service.custodian.audit_log().and_then(AuditLog::write_error).is_some() {
         return Err("audit_unavailable");
     }
+    // The customers of the other ledgers can still pay.
+    if service.home.watch.sight().is_down() && sharing.is_current() {
+        return Ok(());
+    }
     let unavailable = |error| {
         tracing::warn!(%error, "not ready");
         "ledger_unavailable"

@@ -23,7 +23,7 @@ impl Api {
         }
         let health = self.sharing.next_round().await;
         let cause = health.problem.as_deref().unwrap_or("no node has answered");
-        match health.is_current() {
+        match self.sharing.is_current() {
             true => Ok(self.gate.check_still_active(client)?),
             false if health.lacks_key => Err(problem::signing_unavailable(cause)),
             false => Err(problem::ledger_unavailable(cause)),
@@ -55,7 +55,11 @@ impl Api {
         self: &Arc<Self>,
         change: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<(T, bool)> {
-        self.spread(|api| api.apply(change)).await
+        self.spread(|api| {
+            let (changed, is_shared) = api.apply(change)?;
+            Ok((changed, api.sharing.standby.synchronize() && is_shared))
+        })
+        .await
     }
 
     /// [Applies](Api::apply) a change while no other process makes one, so that none is lost.

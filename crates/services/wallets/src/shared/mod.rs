@@ -11,7 +11,7 @@
 //! # Invariants
 //! - A node can withhold a setting, and revoke a key that it admits too. It can read or forge none.
 //! - A process that has not heard from a node for [`STALE_AFTER`] serves no data, because it may
-//!   have missed a revocation.
+//!   have missed a revocation. A node of a [further ledger](standby) counts too.
 //! - A failure to share one kind of setting holds up no other.
 
 mod credentials;
@@ -22,6 +22,7 @@ mod limits;
 mod link;
 mod reconcile;
 mod replica;
+mod standby;
 mod totals;
 mod turns;
 mod webhooks;
@@ -106,7 +107,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    pub(crate) fn is_current(&self) -> bool {
+    fn is_current(&self) -> bool {
         self.received_at.is_some_and(|at| at.elapsed() < STALE_AFTER)
     }
 }
@@ -127,6 +128,7 @@ pub(crate) struct Sharing {
     /// Held by the request that has the [turn](turns), or waits for it.
     turn: Mutex<()>,
     health: watch::Sender<Health>,
+    pub standby: Arc<standby::Standby>,
 }
 
 impl Sharing {
@@ -144,7 +146,8 @@ impl Sharing {
             lease: lease::Lease::new(gate.run()),
         });
         let (turn, health) = Default::default();
-        Ok(Arc::new(Self { service, gate, roster, state, turn, health }))
+        let standby = standby::Standby::start(&service, &gate);
+        Ok(Arc::new(Self { service, gate, roster, state, turn, health, standby }))
     }
 
     pub(crate) fn health(&self) -> Health {
@@ -152,7 +155,8 @@ impl Sharing {
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        self.health.borrow().is_current()
+        let health = self.health.borrow();
+        health.is_current() || (!health.lacks_key && self.standby.is_current())
     }
 
     /// Waits for the end of a round, and returns its outcome.

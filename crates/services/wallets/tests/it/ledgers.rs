@@ -452,6 +452,35 @@ fn a_ledger_that_stops_stops_only_its_own_customers() {
 }
 
 #[test]
+fn while_the_home_is_down_the_others_pay_and_a_revocation_reaches_every_process() {
+    let mut world = World::new();
+    let (wendy, shop) = (world.wendy.clone(), world.shop.clone());
+    world.app.post("top-ups", "", funding(&wendy, "100")).ok();
+    let till = world.app.create_key("till", &["submit", "read-all"]);
+    // This process has not met any customer or token.
+    let second = world.manager.copy(&world.home.client).unwrap();
+    let (app, till) = (second.admin(), till.at(&second.admin()));
+    world.home.stop();
+    wait("it has noticed", || {
+        each(&app.get("status").ok()["problems"], "code").to_string().contains("ledger_down")
+    });
+
+    let pay = || till.post("payments", "key", order(&wendy, &shop, "10", "a"));
+    let first = pay();
+    assert_eq!((first.status, pay()), (200, first.replayed()));
+    till.post("payments", "", order(&wendy, &shop, "10", "a")).is(422, "external_id_taken");
+    assert_eq!(
+        app.get(&format!("customers/{wendy}/balances")).ok()["balances"][0]["balance"],
+        "89.90"
+    );
+    assert!(app.get("events").ok()["events"].to_string().contains("payment.succeeded"));
+    till.post("payments", "", order("alice", &shop, "1", "b")).is(503, "ledger_unavailable");
+
+    world.app.post("admin/credentials/till/revoke", "", json!({})).is(503, "settings_not_shared");
+    wait("the other process refuses the key", || till.get("events").status == 401);
+}
+
+#[test]
 fn a_rotation_and_a_rebuilt_directory_cover_the_customers_of_every_ledger() {
     let world = World::new();
     world.app.post("top-ups", "", funding(&world.wendy, "100")).ok();

@@ -101,7 +101,7 @@ impl Comparison {
         condition: &str,
         expected: impl FnOnce(Sink<'_>) -> Result<()>,
     ) -> Result<()> {
-        let has_labels = layout.table.starts_with("kanjo.")
+        let has_labels = layout.table.starts_with(&database.schemas.builtin(""))
             && layout.columns.last().is_some_and(|name| name == LABEL_UNAVAILABLE);
         let mut lines = HashMap::new();
         expected(&mut |line| {

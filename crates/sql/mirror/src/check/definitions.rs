@@ -16,12 +16,12 @@ pub(super) fn check_builtin(database: &Database, comparison: &mut Comparison) ->
         let own = table.columns.iter().map(|it| (it.name, type_name(it.kind)));
         let columns = own.chain([("kanjo_key", "bytea".to_owned())]);
         can_compare &=
-            check_table(database, &format!("kanjo.{}", table.name), columns, comparison)?;
+            check_table(database, &database.schemas.builtin(table.name), columns, comparison)?;
     }
     for table in LogTable::ALL {
         let columns = table.columns().into_iter().map(|(name, kind, _)| (name, type_name(kind)));
         can_compare &=
-            check_table(database, &format!("kanjo.{}", table.name()), columns, comparison)?;
+            check_table(database, &database.schemas.builtin(table.name()), columns, comparison)?;
     }
     for view in [BALANCES, STATUS].iter().filter(|_| can_compare) {
         check_view(database, view, comparison)?;
@@ -87,9 +87,10 @@ fn check_view(database: &Database, view: &View, comparison: &mut Comparison) -> 
         };
         Ok(lines.filter(is_plan).collect::<Result<_, _>>()?)
     };
-    if plan(view.name)? != plan(&format!("({})", view.query))? {
+    let [name, query] = [view.name, view.query].map(|it| database.schemas.adapt(it));
+    if plan(&name)? != plan(&format!("({query})"))? {
         let problem = "its definition: the view has another query";
-        comparison.report(view.name, "", DifferenceKind::Changed, Vec::new(), problem);
+        comparison.report(&name, "", DifferenceKind::Changed, Vec::new(), problem);
     }
     Ok(())
 }

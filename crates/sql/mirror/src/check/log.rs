@@ -37,15 +37,16 @@ pub(super) fn start(
     let (from, to) = (bigint(cursor.history_from), bigint(cursor.height));
     let outside = format!("height < {from} OR height > {to} OR height IS NULL");
     for table in LogTable::ALL {
-        comparison.compare(database, &table.layout(), &outside, |_| Ok(()))?;
+        comparison.compare(database, &table.layout(database), &outside, |_| Ok(()))?;
     }
     if let Some(view) = builtin::state_table("balances") {
-        let invented =
-            "NOT EXISTS (SELECT FROM kanjo.wallet_states s WHERE s.kanjo_key = balances.kanjo_key)";
-        comparison.compare(database, &builtin::layout(view), invented, |_| Ok(()))?;
+        let invented = &database.schemas.adapt(
+            "NOT EXISTS (SELECT FROM kanjo.wallet_states s WHERE s.kanjo_key = balances.kanjo_key)",
+        );
+        comparison.compare(database, &builtin::layout(database, view), invented, |_| Ok(()))?;
     }
     let select = |table: Table| {
-        let (source, kind) = (source_of(table), table as u8);
+        let (source, kind) = (source_of(database, table), table as u8);
         let name = source.split(' ').next().unwrap_or_default();
         format!(
             "SELECT '{name}' AS source, encode(kanjo_key, 'hex') AS key, height,
@@ -128,7 +129,7 @@ pub(super) fn check(
                 let heights = format!("height BETWEEN {} AND {}", first.height(), last.height());
                 for table in LogTable::ALL {
                     let lines = |sink: Sink<'_>| rows.lines(table, &mut history, sink);
-                    comparison.compare(database, &table.layout(), &heights, lines)?;
+                    comparison.compare(database, &table.layout(database), &heights, lines)?;
                 }
             }
             check_written(checker, &Changes::of(&blocks), comparison)
@@ -142,7 +143,13 @@ pub(super) fn check(
         let text = format!(
             "the history from block {from} until {to}; wait for the backfill, or use --history-from {to}"
         );
-        comparison.report("kanjo.blocks", "", DifferenceKind::Missing, Vec::new(), &text);
+        comparison.report(
+            &database.schemas.builtin("blocks"),
+            "",
+            DifferenceKind::Missing,
+            Vec::new(),
+            &text,
+        );
     }
     Ok(reader.end)
 }

@@ -144,7 +144,7 @@ impl Checker<'_> {
 
     /// Returns the locations that the mirror has for the rows of a table that meet `condition`.
     fn locations(&self, table: Table, condition: &str) -> Result<BTreeMap<RowKey, Location>> {
-        let source = source_of(table);
+        let source = source_of(self.database, table);
         // Malformed keys appear as extra rows.
         let query = format!(
             "SELECT kanjo_key, height, position FROM {source} AND length(kanjo_key) = 32 AND {condition}"
@@ -165,29 +165,40 @@ impl Checker<'_> {
         let tokens = load_tokens(self.database, &tokens.collect())?;
         let view = builtin::state_table("balances").filter(|_| is_balance);
         for shown in builtin::state_tables().filter(|it| it.table == table).chain(view) {
-            comparison.compare(self.database, &builtin::layout(shown), condition, |sink| {
-                let mut rows = versions.iter();
-                rows.try_for_each(|(key, it)| {
-                    sink(builtin::line(shown, key, it, &tokens, &mut line)?)
-                })
-            })?;
+            comparison.compare(
+                self.database,
+                &builtin::layout(self.database, shown),
+                condition,
+                |sink| {
+                    let mut rows = versions.iter();
+                    rows.try_for_each(|(key, it)| {
+                        sink(builtin::line(shown, key, it, &tokens, &mut line)?)
+                    })
+                },
+            )?;
         }
         if records::KEPT.contains(&table) {
             let condition = format!("{} AND {condition}", records::of_table(table));
-            comparison.compare(self.database, &records::layout(), &condition, |sink| {
-                let mut rows = versions.iter().map(|(key, it)| records::StoredRecord::of(*key, it));
-                rows.try_for_each(|it| sink(it.line(table, &mut line)))
-            })?;
+            comparison.compare(
+                self.database,
+                &records::layout(self.database),
+                &condition,
+                |sink| {
+                    let mut rows =
+                        versions.iter().map(|(key, it)| records::StoredRecord::of(*key, it));
+                    rows.try_for_each(|it| sink(it.line(table, &mut line)))
+                },
+            )?;
         }
         Ok(())
     }
 }
 
 /// Returns the `FROM` and the start of the `WHERE` clause for the keys and locations of a table.
-fn source_of(table: Table) -> String {
+fn source_of(database: &Database, table: Table) -> String {
     match builtin::state_tables().find(|it| it.table == table) {
-        Some(shown) => format!("kanjo.{} WHERE true", shown.name),
-        None => format!("{} WHERE {}", records::RECORDS, records::of_table(table)),
+        Some(shown) => format!("{} WHERE true", database.schemas.builtin(shown.name)),
+        None => format!("{} WHERE {}", records::name(database), records::of_table(table)),
     }
 }
 

@@ -94,12 +94,17 @@ fn user_tables(database: &Database, comparison: &mut Comparison) -> Result<Vec<R
     let mut tables = BTreeMap::new();
     records::scan(database, Table::Relations, ALL_KEYS, None, |page| {
         let records = relations(page.values().map(|it| &it.row.record));
-        tables.extend(records.filter_map(Shape::of).map(|it| (it.table(), it.record.number)));
+        tables.extend(
+            records
+                .filter_map(|it| Shape::of(database, it))
+                .map(|it| (it.table(), it.record.number)),
+        );
         Ok(())
     })?;
     let query = "SELECT nspname, relname FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
-        WHERE relkind IN ('r', 'p') AND nspname ~ '^ledger(_|[0-9a-f]{32}$)'";
-    for row in database.query(query, &[])? {
+        WHERE relkind IN ('r', 'p') AND nspname ~ $1";
+    let pattern = format!("^{}", database.schemas.name("ledger(_|[0-9a-f]{32}$)"));
+    for row in database.query(query, &[&pattern])? {
         let table =
             format!("{}.{}", quote(row.try_get("nspname")?), quote(row.try_get("relname")?));
         if !tables.contains_key(&table) {
@@ -163,10 +168,10 @@ impl RangeCheck<'_> {
     }
 
     fn name_of(&self, table: Table, relation: Option<RelationId>) -> Result<String> {
-        let records =
-            records::get(self.checker.database, Table::Relations, &relation.map(RowKey::relation))?;
-        let shape = relations(records.iter()).find_map(Shape::of);
-        Ok(shape.map_or_else(|| format!("kanjo.{}", table.name()), |shape| shape.table()))
+        let database = self.checker.database;
+        let records = records::get(database, Table::Relations, &relation.map(RowKey::relation))?;
+        let shape = relations(records.iter()).find_map(|it| Shape::of(database, it));
+        Ok(shape.map_or_else(|| database.schemas.builtin(table.name()), |shape| shape.table()))
     }
 
     /// Finds the rows that have changed between the mirror's height and the ledger's.
@@ -208,7 +213,7 @@ impl RangeCheck<'_> {
         let query = format!(
             "SELECT kanjo_key, height, position FROM {} AND {} AND length(kanjo_key) = 32
              ORDER BY kanjo_key OFFSET {} LIMIT 1",
-            source_of(table),
+            source_of(self.checker.database, table),
             records::between(from..=last),
             rows - 1
         );
