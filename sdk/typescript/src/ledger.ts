@@ -246,6 +246,12 @@ export const ResultCodeMessages = {
   recovery_waiting: "The guardians have approved a recovery, so they cannot be changed. Veto it first, or have them sign the change.",
   ledger_not_empty: "Only a new ledger without tokens, tables and further users can take over another. Create one with `kanjo init --empty`.",
   carry_mismatch: "A balance differs from that on the other ledger, a token or table does not have the next number, or a time is before the last one or in the future.",
+  no_channel: "The token has no channel to that ledger, or its rules have not arrived from its home ledger; add the ledger, and run its relayer.",
+  channel_halted: "The channel to the payee's ledger has halted; `kanjo ledgers status` says why.",
+  channel_limit: "The amount exceeds the daily limit of the channel between the two ledgers, or ten million of its messages are in transit.",
+  other_ledger: "The payee is on another ledger, and two ledgers do nothing atomically. That rules out bundles, linked or agentless holds, queued payments, value dates, and a second payer in the transaction.",
+  not_home_ledger: "Only the token's home ledger issues it, changes its policy and roles, lifts its own freezes, changes its officers' keys and, under a supply cap, grants credit.",
+  not_shareable: "A token with channels cannot be a bank's deposit token, a mirror or a bridge's guest. A ledger has at most 256 channels, and joins a token once.",
 };
 /** Result of a recorded transaction. */
 export type ResultCode = keyof typeof ResultCodeMessages | (string & {});
@@ -319,6 +325,7 @@ export const RefusalMessages = {
   invalid_carry: "A step that carries another ledger must stand alone, have its postings and labels in order, and have only valid rows of the tables that can be carried.",
   ledger_loading: "This ledger is still being imported from another, and takes no transactions until `kanjo import` has finished. If that has stopped, repeat it.",
   carry_out_of_order: "The step does not have the next number, or the ledger is not loading. Only one `kanjo import` can run at a time.",
+  invalid_channel: "A channel's daily limit is at most 2^90, and its transaction can otherwise only register zones and open channels.",
 };
 /** The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted. */
 export type Refusal = keyof typeof RefusalMessages | (string & {});
@@ -401,8 +408,8 @@ export type RowKey = Hash;
 export const RowKey: c.Codec<RowKey> = Hash;
 
 /** A table of the ledger that has a state tree. */
-export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements" | "wallet_banks" | "origins";
-export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null], ["wallet_banks", null], ["origins", null]);
+export type Table = "users" | "wallets" | "tokens" | "wallet_states" | "pending_payments" | "bundles" | "schedules" | "authorities" | "actions" | "terms" | "freezes" | "reversals" | "claims" | "attributes" | "memberships" | "relations" | "rows" | "nettings" | "netting_accounts" | "netting_limits" | "quotas" | "suspensions" | "labels" | "external_ids" | "refunds" | "closures" | "zone_clients" | "zone_packets" | "zone_receipts" | "zone_permits" | "bindings" | "mirror_tokens" | "mirrors" | "evm_accounts" | "evm_code" | "evm_storage" | "evm_receipts" | "bridges" | "bridge_tokens" | "bridge_transfers" | "revocations" | "payment_requests" | "books" | "categories" | "classifications" | "accruals" | "closes" | "interbank_agreements" | "wallet_banks" | "origins" | "channels" | "channel_packets" | "routes";
+export const Table: c.Codec<Table> = c.union(["users", null], ["wallets", null], ["tokens", null], ["wallet_states", null], ["pending_payments", null], ["bundles", null], ["schedules", null], ["authorities", null], ["actions", null], ["terms", null], ["freezes", null], ["reversals", null], ["claims", null], ["attributes", null], ["memberships", null], ["relations", null], ["rows", null], ["nettings", null], ["netting_accounts", null], ["netting_limits", null], ["quotas", null], ["suspensions", null], ["labels", null], ["external_ids", null], ["refunds", null], ["closures", null], ["zone_clients", null], ["zone_packets", null], ["zone_receipts", null], ["zone_permits", null], ["bindings", null], ["mirror_tokens", null], ["mirrors", null], ["evm_accounts", null], ["evm_code", null], ["evm_storage", null], ["evm_receipts", null], ["bridges", null], ["bridge_tokens", null], ["bridge_transfers", null], ["revocations", null], ["payment_requests", null], ["books", null], ["categories", null], ["classifications", null], ["accruals", null], ["closes", null], ["interbank_agreements", null], ["wallet_banks", null], ["origins", null], ["channels", null], ["channel_packets", null], ["routes", null]);
 
 /** A precondition, evaluated at its position in the transaction. If it does not hold, the whole transaction fails. */
 export type Condition =
@@ -581,16 +588,20 @@ export type WalletStateRecord = { wallet: WalletId; token: TokenId; version: num
 export const WalletStateRecord: c.Codec<WalletStateRecord> = c.struct({ wallet: WalletId, token: TokenId, version: c.u64, balance_minor: Amount, extra: c.option(StateExtra), previous: Hash, transaction: Hash, wallet_record: Hash, journal: Hash });
 
 /** The rule by which money moved. */
-export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement" | "booking";
-export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null], ["import", null], ["settlement", null], ["booking", null]);
+export type PostingKind = "issue" | "redeem" | "payment" | "fee" | "hold" | "capture" | "release" | "expiry" | "interest" | "schedule" | "bundle" | "reversal" | "claim" | "refund" | "netting" | "pay_in" | "pay_out" | "charge" | "recall" | "order" | "sync" | "bridge" | "seizure" | "split" | "import" | "settlement" | "booking" | "return";
+export const PostingKind: c.Codec<PostingKind> = c.union(["issue", null], ["redeem", null], ["payment", null], ["fee", null], ["hold", null], ["capture", null], ["release", null], ["expiry", null], ["interest", null], ["schedule", null], ["bundle", null], ["reversal", null], ["claim", null], ["refund", null], ["netting", null], ["pay_in", null], ["pay_out", null], ["charge", null], ["recall", null], ["order", null], ["sync", null], ["bridge", null], ["seizure", null], ["split", null], ["import", null], ["settlement", null], ["booking", null], ["return", null]);
 
 /** The id of a netting among a set of members in one token. Text form `kjn1…`. */
 export type NettingId = string;
 export const NettingId: c.Codec<NettingId> = c.id("kjn");
 
+/** The id of the light client that one zone keeps of another. Text form `kjz1…`. */
+export type ClientId = string;
+export const ClientId: c.Codec<ClientId> = c.id("kjz");
+
 /** An account of the journal, in one token. */
-export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing" | { interbank: { token: TokenId; wallet: WalletId } };
-export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null], ["interbank", c.struct({ token: TokenId, wallet: WalletId })]);
+export type Account = { balance: WalletId } | { reserved: WalletId } | "issuance" | { netting: NettingId } | "clearing" | { interbank: { token: TokenId; wallet: WalletId } } | { remote: { ledger: ClientId; wallet: WalletId | null } };
+export const Account: c.Codec<Account> = c.union(["balance", WalletId], ["reserved", WalletId], ["issuance", null], ["netting", NettingId], ["clearing", null], ["interbank", c.struct({ token: TokenId, wallet: WalletId })], ["remote", c.struct({ ledger: ClientId, wallet: c.option(WalletId) })]);
 
 /** The id of a payment order in a business zone. Text form `kjo1…`. */
 export type OrderId = string;
@@ -620,9 +631,13 @@ export const Side: c.Codec<Side> = c.union(["debit", null], ["credit", null]);
 export type AccruedPeriod = { period: InterestPeriod; side: Side; previous: Date | null };
 export const AccruedPeriod: c.Codec<AccruedPeriod> = c.struct({ period: InterestPeriod, side: Side, previous: c.option(Date) });
 
+/** Where money from another ledger was debited. */
+export type Arrival = { origin: PaymentId; refund_of: PaymentId | null };
+export const Arrival: c.Codec<Arrival> = c.struct({ origin: PaymentId, refund_of: c.option(PaymentId) });
+
 /** The object that caused a posting. */
-export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId } | { period: AccruedPeriod };
-export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", AccruedPeriod]);
+export type Item = { pending: PendingId } | { bundle: BundleId } | { schedule: ScheduleId } | { action: ActionId } | { claim: ClaimId } | { payment: PaymentId } | { order: OrderId } | { contract: Address } | { bridge: BridgeId } | { request: PaymentRequestId } | { period: AccruedPeriod } | { arrival: Arrival };
+export const Item: c.Codec<Item> = c.union(["pending", PendingId], ["bundle", BundleId], ["schedule", ScheduleId], ["action", ActionId], ["claim", ClaimId], ["payment", PaymentId], ["order", OrderId], ["contract", Address], ["bridge", BridgeId], ["request", PaymentRequestId], ["period", AccruedPeriod], ["arrival", Arrival]);
 
 /** A movement of money from one account to another. A transaction numbers its postings from 0, in order of execution. */
 export type Posting = { operation: number; kind: PostingKind; token: TokenId; from: Account; to: Account; amount_minor: Amount; reference: string; item: Item | null; value_date: Date | null };
@@ -893,10 +908,6 @@ export const LabelTarget: c.Codec<LabelTarget> = c.union(["user", UserId], ["wal
 /** The point from which a client follows its peer, and what it demands of each certificate. */
 export type ClientTrust = { epoch: number; membership: Hash; height: number; required: Quorum; trusting_period_ms: number };
 export const ClientTrust: c.Codec<ClientTrust> = c.strict({ epoch: c.u64, membership: Hash, height: c.u64, required: Quorum, trusting_period_ms: c.u64 });
-
-/** The id of the light client that one zone keeps of another. Text form `kjz1…`. */
-export type ClientId = string;
-export const ClientId: c.Codec<ClientId> = c.id("kjz");
 
 /** Identifies a binding within its zone. */
 export type BindingId = { owner: UserId; token: TokenId };
@@ -1386,6 +1397,66 @@ export const WalletBankRecord: c.Codec<WalletBankRecord> = c.struct({ wallet: Wa
 export type OriginRecord = { number: number; links: Links; origin: Origin; time_ms: number; is_finished: boolean };
 export const OriginRecord: c.Codec<OriginRecord> = c.struct({ number: c.u32, links: Links, origin: Origin, time_ms: c.u64, is_finished: c.bool });
 
+/** The name of a token on all ledgers, each of which has a number of its own for it. */
+export type Currency = { home: ChainId; token: TokenId };
+export const Currency: c.Codec<Currency> = c.struct({ home: ChainId, token: TokenId });
+
+/** Why a channel has stopped. */
+export type Halt = "lost_blocks" | "peer_lost_blocks" | "invalid_message";
+export const Halt: c.Codec<Halt> = c.union(["lost_blocks", null], ["peer_lost_blocks", null], ["invalid_message", null]);
+
+/** A point in the messages of one direction. */
+export type Stream = { messages: number; hash: Hash; amount_minor: Amount };
+export const Stream: c.Codec<Stream> = c.struct({ messages: c.u64, hash: Hash, amount_minor: Amount });
+
+/** The block of a channel's oldest packet that is not acknowledged. */
+export type OldestPacket = { height: number; time_ms: number };
+export const OldestPacket: c.Codec<OldestPacket> = c.struct({ height: c.u64, time_ms: c.u64 });
+
+/** A user whose keys follow those on the home ledger. */
+export type FollowedUser = { id: UserId; revocations: number };
+export const FollowedUser: c.Codec<FollowedUser> = c.struct({ id: UserId, revocations: c.u64 });
+
+/** One ledger's side of its channel to another, in one token. */
+export type ChannelRecord = { token: TokenId; client: ClientId; links: Links; peer: ChainId; currency: Currency; daily_limit_minor: Amount; halt: Halt | null; sent: Stream; acknowledged: Stream; oldest: OldestPacket | null; returned_minor: Amount; last_returned: number; received: Stream; peer_time_ms: number; day: number; sent_today_minor: Amount; received_today_minor: Amount; rules: Hash; credit_minor: Amount; users: FollowedUser[] };
+export const ChannelRecord: c.Codec<ChannelRecord> = c.struct({ token: TokenId, client: ClientId, links: Links, peer: ChainId, currency: Currency, daily_limit_minor: Amount, halt: c.option(Halt), sent: Stream, acknowledged: Stream, oldest: c.option(OldestPacket), returned_minor: Amount, last_returned: c.u64, received: Stream, peer_time_ms: c.u64, day: c.u32, sent_today_minor: Amount, received_today_minor: Amount, rules: Hash, credit_minor: Amount, users: c.list(FollowedUser) });
+
+/** The fee that a payer has paid on its own ledger, and gets back with a returned payment. */
+export type PaidFee = { amount_minor: Amount; receiver: WalletId };
+export const PaidFee: c.Codec<PaidFee> = c.struct({ amount_minor: Amount, receiver: WalletId });
+
+/** Money that the sending ledger has debited. */
+export type Credit = { id: PaymentId; kind: PostingKind; from: WalletId | null; to: WalletId | null; amount_minor: Amount; fee: PaidFee | null; reference: string; item: Item | null; refund_of: PaymentId | null };
+export const Credit: c.Codec<Credit> = c.struct({ id: PaymentId, kind: PostingKind, from: c.option(WalletId), to: c.option(WalletId), amount_minor: Amount, fee: c.option(PaidFee), reference: c.string, item: c.option(Item), refund_of: c.option(PaymentId) });
+
+/** A user whom the rules name. It has the same id and the same keys on every ledger. */
+export type SharedUser = { id: UserId; access: Access; suspended: boolean; revocations: number };
+export const SharedUser: c.Codec<SharedUser> = c.struct({ id: UserId, access: Access, suspended: c.bool, revocations: c.u64 });
+
+/** A wallet that a fee names. Each other ledger opens one for the same owner in its place. */
+export type SharedWallet = { id: WalletId; owner: UserId; number: bigint };
+export const SharedWallet: c.Codec<SharedWallet> = c.struct({ id: WalletId, owner: UserId, number: c.wide_u64 });
+
+/** All that applies to a token as a whole. */
+export type SharedRules = { decimals: number; issuer: UserId; rules: TokenRules | null; grants: Grant[]; freezes: Freeze[]; users: SharedUser[]; wallets: SharedWallet[] };
+export const SharedRules: c.Codec<SharedRules> = c.struct({ decimals: c.u8, issuer: UserId, rules: c.option(TokenRules), grants: c.list(Grant), freezes: c.list(Freeze), users: c.list(SharedUser), wallets: c.list(SharedWallet) });
+
+/** What one ledger tells another about a token. */
+export type Message = { credit: Credit } | { return: { number: number; payment: PaymentId; result: ResultCode } } | { returns: { payment: PaymentId; record: RefundRecord } } | { refund_reversed: { payment: PaymentId; amount_minor: Amount } } | { rules: SharedRules } | { credit_outstanding: { amount_minor: Amount } };
+export const Message: c.Codec<Message> = c.union(["credit", Credit], ["return", c.struct({ number: c.u64, payment: PaymentId, result: ResultCode })], ["returns", c.struct({ payment: PaymentId, record: RefundRecord })], ["refund_reversed", c.struct({ payment: PaymentId, amount_minor: Amount })], ["rules", SharedRules], ["credit_outstanding", c.struct({ amount_minor: Amount })]);
+
+/** Consecutive messages of one channel, from one block. */
+export type ChannelPacketRecord = { client: ClientId; token: TokenId; last: number; links: Links; follows: Hash; hash: Hash; height: number; time_ms: number; messages: Message[] };
+export const ChannelPacketRecord: c.Codec<ChannelPacketRecord> = c.struct({ client: ClientId, token: TokenId, last: c.u64, links: Links, follows: Hash, hash: Hash, height: c.u64, time_ms: c.u64, messages: c.list(Message) });
+
+/** What has a route. */
+export type RouteSubject = { hold: PendingId } | { schedule: ScheduleId } | { payment: PaymentId } | { user: UserId };
+export const RouteSubject: c.Codec<RouteSubject> = c.union(["hold", PendingId], ["schedule", ScheduleId], ["payment", PaymentId], ["user", UserId]);
+
+/** The other ledger of a hold, a schedule, a payment or a user. */
+export type RouteRecord = { key: RowKey; links: Links; subject: RouteSubject; ledger: ClientId; other_id: PaymentId | null };
+export const RouteRecord: c.Codec<RouteRecord> = c.struct({ key: RowKey, links: Links, subject: RouteSubject, ledger: ClientId, other_id: c.option(PaymentId) });
+
 /** A version of a row of any table. */
 export type Record =
   | ({ table: "user" } & UserRecord)
@@ -1438,7 +1509,10 @@ export type Record =
   | ({ table: "close" } & CloseRecord)
   | ({ table: "interbank" } & InterbankRecord)
   | ({ table: "wallet_bank" } & WalletBankRecord)
-  | ({ table: "origin" } & OriginRecord);
+  | ({ table: "origin" } & OriginRecord)
+  | ({ table: "channel" } & ChannelRecord)
+  | ({ table: "channel_packet" } & ChannelPacketRecord)
+  | ({ table: "route" } & RouteRecord);
 export const Record: c.Codec<Record> = c.tagged("table",
   ["user", UserRecord],
   ["wallet", WalletRecord],
@@ -1490,7 +1564,10 @@ export const Record: c.Codec<Record> = c.tagged("table",
   ["close", CloseRecord],
   ["interbank", InterbankRecord],
   ["wallet_bank", WalletBankRecord],
-  ["origin", OriginRecord]);
+  ["origin", OriginRecord],
+  ["channel", ChannelRecord],
+  ["channel_packet", ChannelPacketRecord],
+  ["route", RouteRecord]);
 
 /** The label that some postings of a carried transaction had, also by inheritance. */
 export type CarriedLabel = { first: number; count: number; namespace: UserId; external_id?: string | null; category?: string | null; metadata?: { [key: string]: string } };
@@ -1592,7 +1669,12 @@ export type Operation =
   | { type: "net_interbank"; token: TokenId; settlement_token: TokenId }
   | { type: "confirm_settlement"; token: TokenId; other: TokenId; settled_minor: Amount }
   | { type: "prefund_interbank"; token: TokenId; other: TokenId; amount_minor: Amount }
-  | { type: "carry"; number: number; step: CarryStep };
+  | { type: "carry"; number: number; step: CarryStep }
+  | { type: "locate"; wallet: WalletId; ledger: ClientId }
+  | { type: "open_channel"; token: TokenId; ledger: ClientId; daily_limit_minor: Amount }
+  | { type: "join_token"; ledger: ClientId; token: TokenId; symbol: string; name: string; decimals: number; daily_limit_minor: Amount }
+  | { type: "share_user"; token: TokenId; user: UserId }
+  | { type: "send_packets"; height: number };
 export const Operation: c.Codec<Operation> = c.tagged("type",
   ["create_user", c.strict({ access: Access, number: c.wide_u64 })],
   ["create_wallet", c.strict({ owner: UserId, number: c.wide_u64 })],
@@ -1672,7 +1754,12 @@ export const Operation: c.Codec<Operation> = c.tagged("type",
   ["net_interbank", c.strict({ token: TokenId, settlement_token: TokenId })],
   ["confirm_settlement", c.strict({ token: TokenId, other: TokenId, settled_minor: Amount })],
   ["prefund_interbank", c.strict({ token: TokenId, other: TokenId, amount_minor: Amount })],
-  ["carry", c.strict({ number: c.u64, step: CarryStep })]);
+  ["carry", c.strict({ number: c.u64, step: CarryStep })],
+  ["locate", c.strict({ wallet: WalletId, ledger: ClientId })],
+  ["open_channel", c.strict({ token: TokenId, ledger: ClientId, daily_limit_minor: Amount })],
+  ["join_token", c.strict({ ledger: ClientId, token: TokenId, symbol: c.string, name: c.string, decimals: c.u8, daily_limit_minor: Amount })],
+  ["share_user", c.strict({ token: TokenId, user: UserId })],
+  ["send_packets", c.strict({ height: c.u64 })]);
 
 /** The signed part of a transaction. */
 export type TransactionBody = { version: number; chain: ChainId; author: UserId; valid_until_ms: number; salt: bigint; operations: Operation[]; idempotency_key: string | null };
@@ -2339,8 +2426,8 @@ export type WalletView = {
 export const WalletView: c.Codec<WalletView> = c.struct({ id: WalletId, owner: UserId, record: Hash, label: c.option(LabelView), closed: c.bool, banks: c.list(TokenId), balances: c.list(BalanceView), next_token: c.option(TokenId), height: c.u64 });
 
 /** The kind of an account. */
-export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing" | "interbank";
-export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null], ["interbank", null]);
+export type AccountKind = "balance" | "reserved" | "issuance" | "netting" | "clearing" | "interbank" | "remote";
+export const AccountKind: c.Codec<AccountKind> = c.union(["balance", null], ["reserved", null], ["issuance", null], ["netting", null], ["clearing", null], ["interbank", null], ["remote", null]);
 
 /** The label that a transaction gave to one of its operations. */
 export type PaymentLabel = {
@@ -2401,6 +2488,8 @@ export type JournalEntry = {
   payment_id: PaymentId | null;
   /** The payment that the posting refunds. */
   refunded_payment: PaymentId | null;
+  /** For money from another ledger, the id of its debit there. */
+  origin: PaymentId | null;
   /** The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it. */
   label: PaymentLabel | null;
   /** Whether a label that the entry may inherit is in a block that the node could not read. */
@@ -2414,7 +2503,7 @@ export type JournalEntry = {
   /** The wallet's held funds after this entry; null without a wallet. */
   reserved_minor: Amount | null;
 };
-export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount_minor: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), label: c.option(PaymentLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked_minor: c.option(SignedAmount), balance_minor: c.option(SignedAmount), reserved_minor: c.option(Amount) });
+export const JournalEntry: c.Codec<JournalEntry> = c.struct({ transaction_id: TransactionId, height: c.u64, position: c.u32, operation: c.u32, posting: c.u32, time_ms: c.u64, value_date: c.string, wallet: c.option(WalletId), token: TokenId, symbol: c.string, decimals: c.u8, account: AccountKind, direction: Side, amount_minor: Amount, kind: PostingKind, counterparty: c.string, counterparty_token: c.option(TokenId), counterparty_name: c.option(c.string), reference: c.string, item: c.option(c.string), payment_id: c.option(PaymentId), refunded_payment: c.option(PaymentId), origin: c.option(PaymentId), label: c.option(PaymentLabel), label_unavailable: c.or(c.bool, false), is_booked: c.bool, booked_minor: c.option(SignedAmount), balance_minor: c.option(SignedAmount), reserved_minor: c.option(Amount) });
 
 /** A transaction in a final block. */
 export type TransactionView = {
@@ -2621,12 +2710,12 @@ export type Statement = {
 export const Statement: c.Codec<Statement> = c.struct({ wallet: WalletId, token: TokenId, symbol: c.string, decimals: c.u8, from: c.option(c.string), to: c.option(c.string), time_zone: c.string, by: DateBasis, from_ms: c.u64, to_ms: c.u64, opening_booked_minor: SignedAmount, opening_reserved_minor: Amount, opening_available_minor: SignedAmount, total_debits_minor: Amount, total_credits_minor: Amount, closing_booked_minor: SignedAmount, closing_reserved_minor: Amount, closing_available_minor: SignedAmount, entries: c.list(JournalEntry), hold_entries: c.list(JournalEntry), is_final: c.bool, next_cursor: c.option(c.string) });
 
 /** The present status of a payment or hold. */
-export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed";
-export const PaymentStatus: c.Codec<PaymentStatus> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["partly_refunded", null], ["refunded", null], ["partly_reversed", null], ["reversed", null]);
+export type PaymentStatus = "held" | "paid" | "captured" | "released" | "expired" | "failed" | "partly_refunded" | "refunded" | "partly_reversed" | "reversed" | "pending" | "returned";
+export const PaymentStatus: c.Codec<PaymentStatus> = c.union(["held", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["partly_refunded", null], ["refunded", null], ["partly_reversed", null], ["reversed", null], ["pending", null], ["returned", null]);
 
 /** What happened to a payment or hold. */
-export type PaymentStepKind = "held" | "extended" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed" | "reinstated";
-export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["extended", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null], ["reinstated", null]);
+export type PaymentStepKind = "held" | "extended" | "paid" | "captured" | "released" | "expired" | "failed" | "refunded" | "refund_reversed" | "reversed" | "reinstated" | "returned";
+export const PaymentStepKind: c.Codec<PaymentStepKind> = c.union(["held", null], ["extended", null], ["paid", null], ["captured", null], ["released", null], ["expired", null], ["failed", null], ["refunded", null], ["refund_reversed", null], ["reversed", null], ["reinstated", null], ["returned", null]);
 
 /** One step in the timeline of a payment or hold. */
 export type PaymentStep = {
@@ -2649,12 +2738,14 @@ export const PaymentStep: c.Codec<PaymentStep> = c.struct({ kind: PaymentStepKin
 export type PaymentView = {
   /** Payment id. */
   id: PaymentId;
-  /** Between banks, its id in the other bank's token. */
+  /** Between banks, its id in the other bank's token. From another ledger, its id there. */
   other_id: PaymentId | null;
   /** The present status. */
   status: PaymentStatus;
   /** The reason if the status is `failed`. */
   failure: ResultCode | null;
+  /** The reason if the status is `returned`. */
+  return_reason: ResultCode | null;
   /** Id of the transaction. */
   transaction_id: TransactionId;
   /** Height of the block. */
@@ -2681,6 +2772,10 @@ export type PaymentView = {
   payer_token: TokenId | null;
   /** The token of the payee's bank, if that is another one. */
   payee_token: TokenId | null;
+  /** This ledger's client of the payer's ledger, if that is another one. */
+  payer_ledger: ClientId | null;
+  /** The same for the payee's ledger. */
+  payee_ledger: ClientId | null;
   /** The value date, if the payment names one. */
   value_date: Date | null;
   /** The amount, without the fee. */
@@ -2708,7 +2803,7 @@ export type PaymentView = {
   /** The `evidence` of a `refund` operation, in hexadecimal. It never changes. It shows the receiver's balance, so it is null for a client that may not read the wallet `to`. It is also null in a list, for a failed payment, and with a `payee_token`. */
   evidence: string | null;
 };
-export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), status: PaymentStatus, failure: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, movement_kind: c.string, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, refundable_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
+export const PaymentView: c.Codec<PaymentView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), status: PaymentStatus, failure: c.option(ResultCode), return_reason: c.option(ResultCode), transaction_id: TransactionId, height: c.u64, time_ms: c.u64, operation: c.u32, kind: PostingKind, movement_kind: c.string, token: TokenId, symbol: c.string, decimals: c.u8, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), payer_ledger: c.option(ClientId), payee_ledger: c.option(ClientId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, refundable_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool, evidence: c.option(c.string) });
 
 /** A page of payments, or the result of a search by external id. */
 export type PaymentPage = {
@@ -3075,8 +3170,8 @@ export type InterbankPosition = {
 export const InterbankPosition: c.Codec<InterbankPosition> = c.struct({ token: TokenId, symbol: c.string, decimals: c.u8, supply_minor: Amount, net_position_minor: SignedAmount, agreements: c.list(AgreementView) });
 
 /** The type of an event: its object, a dot, and what has happened to it. */
-export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.guardians_change_requested" | "user.guardians_change_rejected" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
-export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["payment.reinstated", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["claim.cancelled", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.guardians_change_requested", null], ["user.guardians_change_rejected", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
+export type EventType = "transaction.succeeded" | "transaction.failed" | "payment.succeeded" | "payment.declined" | "payment.refunded" | "payment.reversed" | "payment.refund_reversed" | "payment.reinstated" | "refund.declined" | "hold.placed" | "hold.declined" | "hold.increased" | "hold.increase_declined" | "hold.decreased" | "hold.extended" | "hold.captured" | "hold.capture_declined" | "hold.released" | "hold.expired" | "payment_request.created" | "payment_request.paid" | "payment_request.cancelled" | "payment_request.expired" | "schedule.created" | "schedule.declined" | "schedule.paid" | "schedule.bounced" | "schedule.ended" | "schedule.cancelled" | "funds.issued" | "funds.redeemed" | "funds.seized" | "funds.reversed" | "funds.moved" | "funds.sent" | "funds.returned" | "funds.declined" | "fee.charged" | "interest.paid" | "interbank.settled" | "period.closed" | "claim.created" | "claim.paid" | "claim.cancelled" | "wallet.opened" | "wallet.closed" | "wallet.reopened" | "wallet.frozen" | "wallet.unfrozen" | "wallet.terms_changed" | "wallet.labelled" | "user.created" | "user.keys_changed" | "user.suspended" | "user.resumed" | "user.frozen" | "user.unfrozen" | "user.authority_revoked" | "user.guardians_changed" | "user.guardians_change_requested" | "user.guardians_change_rejected" | "user.recovery_requested" | "user.recovery_rejected" | "user.attribute_set" | "user.attribute_erased" | "user.labelled" | "token.frozen" | "token.unfrozen" | "order.updated";
+export const EventType: c.Codec<EventType> = c.union(["transaction.succeeded", null], ["transaction.failed", null], ["payment.succeeded", null], ["payment.declined", null], ["payment.refunded", null], ["payment.reversed", null], ["payment.refund_reversed", null], ["payment.reinstated", null], ["refund.declined", null], ["hold.placed", null], ["hold.declined", null], ["hold.increased", null], ["hold.increase_declined", null], ["hold.decreased", null], ["hold.extended", null], ["hold.captured", null], ["hold.capture_declined", null], ["hold.released", null], ["hold.expired", null], ["payment_request.created", null], ["payment_request.paid", null], ["payment_request.cancelled", null], ["payment_request.expired", null], ["schedule.created", null], ["schedule.declined", null], ["schedule.paid", null], ["schedule.bounced", null], ["schedule.ended", null], ["schedule.cancelled", null], ["funds.issued", null], ["funds.redeemed", null], ["funds.seized", null], ["funds.reversed", null], ["funds.moved", null], ["funds.sent", null], ["funds.returned", null], ["funds.declined", null], ["fee.charged", null], ["interest.paid", null], ["interbank.settled", null], ["period.closed", null], ["claim.created", null], ["claim.paid", null], ["claim.cancelled", null], ["wallet.opened", null], ["wallet.closed", null], ["wallet.reopened", null], ["wallet.frozen", null], ["wallet.unfrozen", null], ["wallet.terms_changed", null], ["wallet.labelled", null], ["user.created", null], ["user.keys_changed", null], ["user.suspended", null], ["user.resumed", null], ["user.frozen", null], ["user.unfrozen", null], ["user.authority_revoked", null], ["user.guardians_changed", null], ["user.guardians_change_requested", null], ["user.guardians_change_rejected", null], ["user.recovery_requested", null], ["user.recovery_rejected", null], ["user.attribute_set", null], ["user.attribute_erased", null], ["user.labelled", null], ["token.frozen", null], ["token.unfrozen", null], ["order.updated", null]);
 
 /** The payment that an event is about. In a refund or reversal, it is the original payment. */
 export type EventPayment = {
@@ -3092,6 +3187,10 @@ export type EventPayment = {
   payer_token: TokenId | null;
   /** The token of the payee's bank, if that is another one. */
   payee_token: TokenId | null;
+  /** This ledger's client of the payer's ledger, if that is another one. */
+  payer_ledger: ClientId | null;
+  /** The same for the payee's ledger. */
+  payee_ledger: ClientId | null;
   /** The value date, if the transaction names one; absent in `payment.refunded`. */
   value_date: Date | null;
   /** The amount, without its fee. */
@@ -3103,7 +3202,7 @@ export type EventPayment = {
   /** In the events of refunds and reversals: how much of it has been refunded and reversed so far. */
   returned_minor: Amount | null;
 };
-export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, reference: c.option(c.string), item: c.option(c.string), returned_minor: c.option(Amount) });
+export const EventPayment: c.Codec<EventPayment> = c.struct({ id: c.option(PaymentId), token: TokenId, from: WalletId, to: WalletId, payer_token: c.option(TokenId), payee_token: c.option(TokenId), payer_ledger: c.option(ClientId), payee_ledger: c.option(ClientId), value_date: c.option(Date), amount_minor: Amount, reference: c.option(c.string), item: c.option(c.string), returned_minor: c.option(Amount) });
 
 /** Money that moved other than as a payment, was to move, or is owed. */
 export type EventMovement = {
@@ -3119,6 +3218,10 @@ export type EventMovement = {
   payer_token: TokenId | null;
   /** The token of the payee's bank, if that is another one. */
   payee_token: TokenId | null;
+  /** This ledger's client of the payer's ledger, if that is another one. */
+  payer_ledger: ClientId | null;
+  /** The same for the payee's ledger. */
+  payee_ledger: ClientId | null;
   /** The value date, if the transaction names one. */
   value_date: Date | null;
   /** The amount. */
@@ -3128,7 +3231,7 @@ export type EventMovement = {
   /** The id of the payment, action, claim or other object behind it. */
   item: string | null;
 };
-export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, reference: c.string, item: c.option(c.string) });
+export const EventMovement: c.Codec<EventMovement> = c.struct({ kind: PostingKind, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), payer_ledger: c.option(ClientId), payee_ledger: c.option(ClientId), value_date: c.option(Date), amount_minor: Amount, reference: c.string, item: c.option(c.string) });
 
 /** The hold that an event is about, as its transaction left it. */
 export type EventHold = {
@@ -3264,7 +3367,7 @@ export const OrderUpdate: c.Codec<OrderUpdate> = c.struct({ id: OrderId, client:
 export type MovementView = {
   /** Its transaction and the number of its posting. */
   id: PaymentId;
-  /** Between banks, its id in the other bank's token. */
+  /** Between banks, its id in the other bank's token. From another ledger, its id there. */
   other_id: PaymentId | null;
   /** What it is. */
   kind: string;
@@ -3278,6 +3381,8 @@ export type MovementView = {
   status: PaymentStatus;
   /** The reason if the status is `failed`. */
   failure: ResultCode | null;
+  /** The reason if the status is `returned`. */
+  return_reason: ResultCode | null;
   /** Height of the block. */
   height: number;
   /** Time of the block, in milliseconds since 1970-01-01 UTC. */
@@ -3292,6 +3397,10 @@ export type MovementView = {
   payer_token: TokenId | null;
   /** The token of the payee's bank, if that is another one. */
   payee_token: TokenId | null;
+  /** This ledger's client of the payer's ledger, if that is another one. */
+  payer_ledger: ClientId | null;
+  /** The same for the payee's ledger. */
+  payee_ledger: ClientId | null;
   /** The value date, if it names one. */
   value_date: Date | null;
   /** The amount, without the fee. */
@@ -3315,7 +3424,7 @@ export type MovementView = {
   /** False if blocks that the node could not read may hold the label or further steps. */
   is_complete: boolean;
 };
-export const MovementView: c.Codec<MovementView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), kind: c.string, posting_kind: PostingKind, author: UserId, operation: c.u32, status: PaymentStatus, failure: c.option(ResultCode), height: c.u64, time_ms: c.u64, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool });
+export const MovementView: c.Codec<MovementView> = c.struct({ id: PaymentId, other_id: c.option(PaymentId), kind: c.string, posting_kind: PostingKind, author: UserId, operation: c.u32, status: PaymentStatus, failure: c.option(ResultCode), return_reason: c.option(ResultCode), height: c.u64, time_ms: c.u64, token: TokenId, from: c.option(WalletId), to: c.option(WalletId), payer_token: c.option(TokenId), payee_token: c.option(TokenId), payer_ledger: c.option(ClientId), payee_ledger: c.option(ClientId), value_date: c.option(Date), amount_minor: Amount, fee_minor: Amount, refunded_minor: Amount, reversed_minor: Amount, unrecovered_minor: Amount, reference: c.string, item: c.option(c.string), label: c.option(PaymentLabel), timeline: c.list(PaymentStep), is_complete: c.bool });
 
 /** A version of a schedule, with what only its first transaction says. */
 export type ScheduleView = {
@@ -3730,6 +3839,50 @@ export type Alert = {
   idle_s: number;
 };
 export const Alert: c.Codec<Alert> = c.struct({ client: c.string, reason: c.string, count: c.u64, age_s: c.u64, idle_s: c.u64 });
+
+/** One ledger's side of its channel to another, in one token. */
+export type ChannelView = {
+  /** This ledger's name for the other one. */
+  ledger: string;
+  /** The other ledger's chain id. */
+  peer: ChainId;
+  /** This ledger's client of it. */
+  client: ClientId;
+  /** The token's number on this ledger. */
+  token: TokenId;
+  /** Its symbol. */
+  symbol: string;
+  /** Its decimal places. */
+  decimals: number;
+  /** Chain id of its home ledger. */
+  home: ChainId;
+  /** The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day. */
+  daily_limit_minor: Amount;
+  /** Why it takes no payments, if it does not. */
+  problem: string | null;
+  /** The number of messages that the other ledger has not acknowledged. */
+  messages_in_transit: number;
+  /** The money in those. The other ledger may have credited some of it. */
+  in_transit_minor: Amount;
+  /** The height of the oldest of them. Every payment below it has been credited or returned. */
+  oldest_height: number | null;
+  /** The time of its block, in milliseconds since 1970-01-01 UTC. */
+  oldest_ms: number | null;
+  /** The number of the last message that came back, or 0. */
+  last_returned: number;
+  /** All that has gone to the other ledger, less all that has come from it. */
+  position_minor: SignedAmount;
+};
+export const ChannelView: c.Codec<ChannelView> = c.struct({ ledger: c.string, peer: ChainId, client: ClientId, token: TokenId, symbol: c.string, decimals: c.u8, home: ChainId, daily_limit_minor: Amount, problem: c.option(c.string), messages_in_transit: c.u64, in_transit_minor: Amount, oldest_height: c.option(c.u64), oldest_ms: c.option(c.u64), last_returned: c.u64, position_minor: SignedAmount });
+
+/** A ledger's sides of all its channels. */
+export type ChannelList = {
+  /** A final height, up to which they have all messages. Pass it as `after` to wait for a change. */
+  height: number;
+  /** The channels, in order of token. */
+  channels: ChannelView[];
+};
+export const ChannelList: c.Codec<ChannelList> = c.struct({ height: c.u64, channels: c.list(ChannelView) });
 
 /** Whether a client can be used. */
 export type ClientStatus = "active" | "frozen" | "expired";

@@ -542,3 +542,41 @@ export interface PrefundInterbank {
   /** The new total, in the settlement token. It cannot be lowered below what the bank owes. */
   amount: AmountInput;
 }
+
+export interface Locate {
+  /** The wallet. */
+  wallet: ledger.WalletId;
+  /** This ledger's client of the other one. */
+  ledger: ledger.ClientId;
+}
+
+export interface OpenChannel {
+  /** The token. */
+  token: TokenInput;
+  /** This ledger's client of the other one. */
+  ledger: ledger.ClientId;
+  /** The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day. At most 2⁹⁰. */
+  dailyLimit: AmountInput;
+}
+
+export interface JoinToken {
+  /** This ledger's client of the home ledger. */
+  ledger: ledger.ClientId;
+  /** The token's number there. */
+  token: TokenInput;
+  /** Its symbol here. */
+  symbol: string;
+  /** Its name here. */
+  name: string;
+  /** Its decimal places, which must be those that it has there. */
+  decimals: number;
+  /** The limit of the channel, as in `open_channel`. */
+  dailyLimit: AmountInput;
+}
+
+export interface ShareUser {
+  /** The token, which must have a channel. */
+  token: TokenInput;
+  /** The user, such as that of a Wallets Manager. A token has at most 16. */
+  user: ledger.UserId;
+}

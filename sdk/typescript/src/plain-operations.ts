@@ -629,6 +629,47 @@ export abstract class PlainBuilder extends Steps {
       amount_minor: (await this.money(token, amount)).amount_minor,
     }));
   }
+
+  /** Says on which other ledger a wallet is, so that later operations can pay it: transfers, splits, issuances, holds, schedules and payments of requests. It has no effect for a wallet of this ledger. If the other ledger does not have the wallet, the money comes back. */
+  locate({ wallet, ledger, ...rest }: args.Locate): this {
+    return this.strict(rest, async () => withExactUnits({
+      type: "locate",
+      wallet: wallet,
+      ledger: ledger,
+    }));
+  }
+
+  /** Opens a token's channel to another ledger, or sets its limit and ends its halt (`docs/guides/ledgers.md`). On the token's home ledger, the issuer signs. Elsewhere it is signed like `register_zone`. */
+  openChannel({ token, ledger, dailyLimit, ...rest }: args.OpenChannel): this {
+    return this.strict(rest, async () => withExactUnits({
+      type: "open_channel",
+      token: await this.tokenNumber(token),
+      ledger: ledger,
+      daily_limit_minor: (await this.money(token, dailyLimit)).amount_minor,
+    }));
+  }
+
+  /** Adds another ledger's token to this one, with a channel to that ledger, its home. The token's policy and roles arrive on that channel. Signed like `register_zone`. */
+  joinToken({ ledger, token, symbol, name, decimals, dailyLimit, ...rest }: args.JoinToken): this {
+    return this.strict(rest, async () => withExactUnits({
+      type: "join_token",
+      ledger: ledger,
+      token: await this.tokenNumber(token),
+      symbol: symbol,
+      name: name,
+      decimals: decimals,
+      daily_limit_minor: (await this.money(token, dailyLimit)).amount_minor,
+    }));
+  }
+
+  /** Gives a user a copy on every ledger that has the token, as its officers have. The copy has the same id, and its keys follow those here. Signed like `register_zone`, on the token's home. */
+  shareUser({ token, user, ...rest }: args.ShareUser): this {
+    return this.strict(rest, async () => withExactUnits({
+      type: "share_user",
+      token: await this.tokenNumber(token),
+      user: user,
+    }));
+  }
 }
 
 /** The methods of an account that submit one of those operations. */
@@ -953,6 +994,26 @@ export abstract class PlainShortcuts {
   /** Sets how much of a bank's settlement wallet is on hold for another bank with which it nets. It may owe that much more than the other's limit, and a round draws on it if the bank does not pay. Signed by the owner of the wallet. */
   prefundInterbank({ idempotencyKey, signal, ...rest }: args.Submit<args.PrefundInterbank>): Promise<Receipt> {
     return this.transaction({ idempotencyKey, signal }).prefundInterbank(rest).submit();
+  }
+
+  /** Says on which other ledger a wallet is, so that later operations can pay it: transfers, splits, issuances, holds, schedules and payments of requests. It has no effect for a wallet of this ledger. If the other ledger does not have the wallet, the money comes back. */
+  locate({ idempotencyKey, signal, ...rest }: args.Submit<args.Locate>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).locate(rest).submit();
+  }
+
+  /** Opens a token's channel to another ledger, or sets its limit and ends its halt (`docs/guides/ledgers.md`). On the token's home ledger, the issuer signs. Elsewhere it is signed like `register_zone`. */
+  openChannel({ idempotencyKey, signal, ...rest }: args.Submit<args.OpenChannel>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).openChannel(rest).submit();
+  }
+
+  /** Adds another ledger's token to this one, with a channel to that ledger, its home. The token's policy and roles arrive on that channel. Signed like `register_zone`. */
+  joinToken({ idempotencyKey, signal, ...rest }: args.Submit<args.JoinToken>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).joinToken(rest).submit();
+  }
+
+  /** Gives a user a copy on every ledger that has the token, as its officers have. The copy has the same id, and its keys follow those here. Signed like `register_zone`, on the token's home. */
+  shareUser({ idempotencyKey, signal, ...rest }: args.Submit<args.ShareUser>): Promise<Receipt> {
+    return this.transaction({ idempotencyKey, signal }).shareUser(rest).submit();
   }
 }
 

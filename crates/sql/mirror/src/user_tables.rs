@@ -502,6 +502,7 @@ impl UserTables<'_> {
     }
 
     fn reject(self, shape: &Shape<'_>, key: &RowKey, problem: &str) -> Result<()> {
+        let rejected = self.rejected_rows();
         // The problem can quote a private value, so it is not logged.
         tracing::warn!(table = %shape.table(), "a row cannot be mirrored; see {rejected}");
         let insert = format!("INSERT INTO {rejected} VALUES ($1, $2, left($3, 500))");

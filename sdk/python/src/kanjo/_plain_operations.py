@@ -1367,3 +1367,94 @@ class PlainOperations[R](Operations[R]):
             amount_minor=self.kanjo.token(token).to_units(amount),
         )
         return self.add(operation, **options)
+
+    def locate(
+        self,
+        *,
+        wallet: t.WalletId,
+        ledger: t.ClientId,
+        **options: Unpack[Options],
+    ) -> R:
+        """Says on which other ledger a wallet is, so that later operations can pay it: transfers, splits, issuances, holds, schedules and payments of requests. It has no effect for a wallet of this ledger. If the other ledger does not have the wallet, the money comes back.
+
+        Args:
+            wallet: The wallet.
+            ledger: This ledger's client of the other one.
+        """
+        operation = t.OperationLocate(
+            wallet=wallet,
+            ledger=ledger,
+        )
+        return self.add(operation, **options)
+
+    def open_channel(
+        self,
+        *,
+        token: TokenRef,
+        ledger: t.ClientId,
+        daily_limit: Amount,
+        **options: Unpack[Options],
+    ) -> R:
+        """Opens a token's channel to another ledger, or sets its limit and ends its halt (`docs/guides/ledgers.md`). On the token's home ledger, the issuer signs. Elsewhere it is signed like `register_zone`.
+
+        Args:
+            token: The token.
+            ledger: This ledger's client of the other one.
+            daily_limit: The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day. At most 2⁹⁰.
+        """
+        operation = t.OperationOpenChannel(
+            token=self.kanjo.token(token).id,
+            ledger=ledger,
+            daily_limit_minor=self.kanjo.token(token).to_units(daily_limit),
+        )
+        return self.add(operation, **options)
+
+    def join_token(
+        self,
+        *,
+        ledger: t.ClientId,
+        token: TokenRef,
+        symbol: str,
+        name: str,
+        decimals: int,
+        daily_limit: Amount,
+        **options: Unpack[Options],
+    ) -> R:
+        """Adds another ledger's token to this one, with a channel to that ledger, its home. The token's policy and roles arrive on that channel. Signed like `register_zone`.
+
+        Args:
+            ledger: This ledger's client of the home ledger.
+            token: The token's number there.
+            symbol: Its symbol here.
+            name: Its name here.
+            decimals: Its decimal places, which must be those that it has there.
+            daily_limit: The limit of the channel, as in `open_channel`.
+        """
+        operation = t.OperationJoinToken(
+            ledger=ledger,
+            token=self.kanjo.token(token).id,
+            symbol=symbol,
+            name=name,
+            decimals=decimals,
+            daily_limit_minor=self.kanjo.token(token).to_units(daily_limit),
+        )
+        return self.add(operation, **options)
+
+    def share_user(
+        self,
+        *,
+        token: TokenRef,
+        user: t.UserId,
+        **options: Unpack[Options],
+    ) -> R:
+        """Gives a user a copy on every ledger that has the token, as its officers have. The copy has the same id, and its keys follow those here. Signed like `register_zone`, on the token's home.
+
+        Args:
+            token: The token, which must have a channel.
+            user: The user, such as that of a Wallets Manager. A token has at most 16.
+        """
+        operation = t.OperationShareUser(
+            token=self.kanjo.token(token).id,
+            user=user,
+        )
+        return self.add(operation, **options)

@@ -14,9 +14,9 @@ from collections.abc import Sequence as List
 from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
-ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable", "bank_consent_needed", "recovery_waiting", "ledger_not_empty", "carry_mismatch"]  # Result of a recorded transaction.
+ResultCode: TypeAlias = Literal["ok", "not_permitted", "user_exists", "unknown_user", "not_your_user", "wallet_exists", "symbol_taken", "unknown_token", "unknown_source_wallet", "unknown_target_wallet", "not_issuer", "not_wallet_owner", "insufficient_funds", "balance_overflow", "supply_overflow", "tokens_exhausted", "unknown_wallet", "unknown_pending", "unknown_bundle", "unknown_schedule", "unknown_action", "unknown_claim", "unknown_attribute", "not_holder", "not_agent", "not_party", "not_schedule_owner", "not_custodian", "approval_needed", "policy_forbids", "against_charter", "invalid_time", "invalid_chain", "already_settled", "pending_expired", "exceeds_reserved", "part_of_chain", "bundle_closed", "bundle_expired", "already_agreed", "schedule_ended", "action_closed", "action_expired", "action_waiting", "action_not_ready", "already_frozen", "not_frozen", "reversal_too_late", "already_reversed", "bad_evidence", "not_reversible", "funds_moved", "claim_settled", "attribute_erased", "token_frozen", "source_frozen", "target_frozen", "not_approved", "claim_open", "payment_limit", "day_limit", "below_floor", "balance_limit", "supply_cap", "nothing_issued", "nothing_to_pay", "balance_too_low", "balance_too_high", "state_changed", "wallet_not_approved", "too_early", "too_late", "work_limit", "unknown_member", "member_exists", "wrong_member_status", "last_voter", "too_many_members", "unknown_measurement", "measurement_exists", "too_many_measurements", "last_measurement", "governors_needed", "membership_changed", "no_such_relation", "relation_exists", "not_a_table", "definition_changed", "bad_definition", "relation_in_use", "table_locked", "row_changed", "row_exists", "not_unique", "null_value", "wrong_type", "out_of_range", "text_too_long", "bad_text", "check_failed", "foreign_key_violation", "still_referenced", "arithmetic_overflow", "division_by_zero", "key_changed", "row_too_large", "limit_exceeded", "unknown_netting", "netting_exists", "not_member", "round_open", "no_such_round", "too_many_messages", "netting_balance_changed", "no_consent", "too_many_decimals", "nothing_settles", "quorum_floor", "floor_too_low", "quota_exceeded", "user_suspended", "not_suspended", "protected_user", "no_such_lease", "wrong_lease_state", "nothing_to_validate", "not_computable", "not_labeller", "external_id_taken", "external_id_permanent", "wallet_not_empty", "wallet_closed", "not_refundable", "refund_mismatch", "refund_exceeds_payment", "zone_not_allowed", "already_bound", "not_bound", "payee_not_bound", "too_many_bindings", "zone_wallet", "mirror_token", "not_mirrored", "mirror_differs", "mirror_limit", "mirror_user", "keys_changed", "fee_too_high", "invalid_goods", "unknown_zone", "zone_exists", "too_many_zones", "zone_frozen", "zone_expired", "zone_busy", "wrong_zone", "retired_epoch", "untrusted_membership", "weak_certificate", "stale_header", "future_header", "invalid_packet", "unknown_port", "packet_timed_out", "contracts_disabled", "unknown_contract", "reverted", "out_of_gas", "contract_halted", "address_collision", "unknown_bridge", "bridge_exists", "too_many_bridges", "not_bridged", "bridge_limit", "bad_attestation", "bridge_sequence", "foreign_fork", "escrow_exceeded", "foreign_refusal", "delegate_frozen", "caller_frozen", "shared_key", "authority_revoked", "second_signer_needed", "reversal_exceeds_payment", "bridge_halted", "bridge_not_halted", "nothing_owed", "escrow_wallet", "not_member_wallet", "netting_wound_down", "netting_active", "balance_not_proven", "reason_withheld", "user_changed", "hold_token_mismatch", "hold_change_limit", "excess_declined", "unknown_payment_request", "payment_request_mismatch", "payment_request_paid", "payment_request_cancelled", "payment_request_expired", "not_payee", "no_books", "books_exist", "not_accountant", "interest_too_high", "unknown_category", "category_exists", "chart_full", "future_date", "period_closed", "period_not_over", "books_changed", "interest_accrued", "date_too_early", "no_interbank_agreement", "interbank_limit", "settlement_failed", "interbank_mismatch", "interbank_outstanding", "invalid_settlement", "zone_wallet_not_empty", "interbank_unfunded", "fee_refuses_contracts", "zone_contract_limit", "zone_in_use", "upgrade_in_progress", "unknown_upgrade", "protocol_unavailable", "wallet_unavailable", "too_many_freezes", "change_conflict", "already_imported", "already_captured", "dated_interbank", "not_prefundable", "bank_consent_needed", "recovery_waiting", "ledger_not_empty", "carry_mismatch", "no_channel", "channel_halted", "channel_limit", "other_ledger", "not_home_ledger", "not_shareable"]  # Result of a recorded transaction.
 
-Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance", "too_few_voters", "invalid_carry", "ledger_loading", "carry_out_of_order"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
+Refusal: TypeAlias = Literal["malformed", "unsupported_version", "wrong_chain", "too_large", "no_operations", "too_many_operations", "zero_amount", "same_wallet", "invalid_keys", "invalid_symbol", "invalid_name", "invalid_decimals", "invalid_reference", "invalid_policy", "invalid_role", "invalid_parties", "invalid_bundle", "invalid_schedule", "invalid_reason", "invalid_terms", "invalid_reversal", "invalid_attribute", "invalid_interest", "invalid_member", "invalid_netting", "system_only", "expired", "valid_too_long", "already_used", "unknown_author", "signature_count", "signature_order", "unknown_key", "bad_signature", "overloaded", "storage_full", "stopping", "no_leader", "number_too_large", "signer_suspended", "invalid_idempotency_key", "idempotency_conflict", "growth_budget_exceeded", "invalid_label", "invalid_time_zone", "invalid_zone_money", "invalid_zone", "invalid_evidence", "invalid_contract", "invalid_ethereum", "nonce_too_low", "nonce_too_high", "invalid_bridge", "log_budget_exceeded", "evidence_too_large", "invalid_split", "no_dry_run", "invalid_category", "no_value_date", "invalid_import", "invalid_interbank", "hidden_balance", "invalid_trial_balance", "too_few_voters", "invalid_carry", "ledger_loading", "carry_out_of_order", "invalid_channel"]  # The reason why a transaction was refused. Nothing was recorded, and a corrected transaction may be submitted.
 Hash: TypeAlias = str  # A 32-byte SHA-256 or BLAKE3 digest. Text form: 64 lower-case hexadecimal digits.
 ChainId: TypeAlias = Hash  # The digest of a genesis. It binds everything that is signed to one ledger.
 UserId: TypeAlias = str  # The id of a user: a person or company with keys and roles. Text form `kju1…`.
@@ -94,7 +94,7 @@ TokenId: TypeAlias = int  # The id of a currency or asset, assigned in order of 
 RelationId: TypeAlias = int  # The id of a user-defined table or view, assigned in order of creation from 1.
 RowKey: TypeAlias = Hash  # The key of a row in its table's tree: the row's natural key, right-padded with zeros. The byte order equals the key order.
 
-Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements", "wallet_banks", "origins"]  # A table of the ledger that has a state tree.
+Table: TypeAlias = Literal["users", "wallets", "tokens", "wallet_states", "pending_payments", "bundles", "schedules", "authorities", "actions", "terms", "freezes", "reversals", "claims", "attributes", "memberships", "relations", "rows", "nettings", "netting_accounts", "netting_limits", "quotas", "suspensions", "labels", "external_ids", "refunds", "closures", "zone_clients", "zone_packets", "zone_receipts", "zone_permits", "bindings", "mirror_tokens", "mirrors", "evm_accounts", "evm_code", "evm_storage", "evm_receipts", "bridges", "bridge_tokens", "bridge_transfers", "revocations", "payment_requests", "books", "categories", "classifications", "accruals", "closes", "interbank_agreements", "wallet_banks", "origins", "channels", "channel_packets", "routes"]  # A table of the ledger that has a state tree.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ConditionBalanceAtLeast:
@@ -261,7 +261,7 @@ Loss: TypeAlias = LossPayment | LossClaim  # What a seizure makes good.
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ClosingLine:
     "A line of a closed trial balance: the accounts of one kind and category."
-    account: str  # The kind of the accounts: `balance`, `reserved`, `issuance` or `netting`.
+    account: str  # The kind of the accounts: `balance`, `reserved`, `issuance`, `netting` or `remote`.
     category: str  # The wallets' category; empty for accounts that belong to no wallet.
     debit_minor: Amount  # The sum of the debit balances.
     credit_minor: Amount  # The sum of the credit balances.
@@ -494,8 +494,9 @@ class WalletStateRecord:
     wallet_record: Hash  # Hash of the wallet's record when this version was created.
     journal: Hash  # Hash of the `StateJournal`: the postings that led to this version.
 
-PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split", "import", "settlement", "booking"]  # The rule by which money moved.
+PostingKind: TypeAlias = Literal["issue", "redeem", "payment", "fee", "hold", "capture", "release", "expiry", "interest", "schedule", "bundle", "reversal", "claim", "refund", "netting", "pay_in", "pay_out", "charge", "recall", "order", "sync", "bridge", "seizure", "split", "import", "settlement", "booking", "return"]  # The rule by which money moved.
 NettingId: TypeAlias = str  # The id of a netting among a set of members in one token. Text form `kjn1…`.
+ClientId: TypeAlias = str  # The id of the light client that one zone keeps of another. Text form `kjz1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class AccountBalance:
@@ -518,7 +519,13 @@ class AccountInterbank:
     token: TokenId  # The other bank's token.
     wallet: WalletId  # The wallet that pays or is paid in that token.
 
-Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting | AccountInterbank  # An account of the journal, in one token.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class AccountRemote:
+    "A wallet on another ledger that has the same token. Its balance is the ledger's position towards that one."
+    ledger: ClientId  # This ledger's client of the other one.
+    wallet: WalletId | None = None  # The wallet. It is absent if the money is issued or redeemed there.
+
+Account: TypeAlias = Literal["issuance", "clearing"] | AccountBalance | AccountReserved | AccountNetting | AccountInterbank | AccountRemote  # An account of the journal, in one token.
 OrderId: TypeAlias = str  # The id of a payment order in a business zone. Text form `kjo1…`.
 Address: TypeAlias = str  # An EVM address. Text form: `0x` and 40 hexadecimal digits. Mixed case must follow EIP-55.
 BridgeId: TypeAlias = str  # The id of a bridge to an EVM chain. Text form `kjg1…`.
@@ -538,6 +545,12 @@ class AccruedPeriod:
     period: InterestPeriod  # The days.
     side: Side  # The side whose balances bore the interest: the payee's credit, or the payer's debit.
     previous: Date | None = None  # The last day for which interest had accrued on that side before.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Arrival:
+    "Where money from another ledger was debited."
+    origin: PaymentId  # The posting on that ledger.
+    refund_of: PaymentId | None = None  # For a refund, the payment on this ledger that it refunds.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ItemPending:
@@ -566,7 +579,7 @@ class ItemClaim:
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class ItemPayment:
-    "The payment that is refunded, or that a seizure makes good."
+    "The payment that is refunded or returned, or that a seizure makes good."
     value: PaymentId
 
 @dataclass(frozen=True, kw_only=True, slots=True)
@@ -594,7 +607,12 @@ class ItemPeriod:
     "The period whose interest is paid or reversed."
     value: AccruedPeriod
 
-Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest | ItemPeriod  # The object that caused a posting.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ItemArrival:
+    "A debit on another ledger."
+    value: Arrival
+
+Item: TypeAlias = ItemPending | ItemBundle | ItemSchedule | ItemAction | ItemClaim | ItemPayment | ItemOrder | ItemContract | ItemBridge | ItemRequest | ItemPeriod | ItemArrival  # The object that caused a posting.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class Posting:
@@ -1291,7 +1309,6 @@ class ClientTrust:
     height: int  # Only headers above this height count, whether to prove rows or to freeze the client.
     required: Quorum  # The signers that every certificate needs, even if the peer lowers its own floor.
     trusting_period_ms: int  # The client expires if its newest header is older than this, in milliseconds.
-ClientId: TypeAlias = str  # The id of the light client that one zone keeps of another. Text form `kjz1…`.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class BindingId:
@@ -2071,7 +2088,7 @@ class RefundRecord:
     token: TokenId  # The token.
     payer: WalletId  # The wallet that made the payment.
     payee: WalletId  # The wallet that received the payment.
-    paid_minor: Amount  # The amount of the payment, without its fee.
+    paid_minor: Amount  # The amount of the payment, without its fee. It is zero if the payee's ledger returned it.
     refunded_minor: Amount  # The sum of its refunds, without those that were reversed.
     reversed_minor: Amount  # The sum of its reversals, also along a trail, without what was reinstated.
     seized_minor: Amount  # The sum of the seizures that made it good. With `refunded` and `reversed`, at most `paid`.
@@ -2506,7 +2523,183 @@ class OriginRecord:
     time_ms: int  # The time of the last transaction that was carried; 0 before the first.
     is_finished: bool  # Whether the last step has been made, which opens the ledger.
 
-Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord | WalletBankRecord | OriginRecord  # A version of a row of any table.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Currency:
+    "The name of a token on all ledgers, each of which has a number of its own for it."
+    home: ChainId  # Chain id of its home ledger, which issues it and sets its rules.
+    token: TokenId  # Its number there.
+
+Halt: TypeAlias = Literal["lost_blocks", "peer_lost_blocks", "invalid_message"]  # Why a channel has stopped.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Stream:
+    "A point in the messages of one direction."
+    messages: int  # The number of messages so far.
+    hash: Hash  # The hash of the packet that has the last of them; zero before the first.
+    amount_minor: Amount  # The sum of their credits, modulo 2¹²⁸.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OldestPacket:
+    "The block of a channel's oldest packet that is not acknowledged."
+    height: int  # Its height. Every payment below it has been credited or returned.
+    time_ms: int  # Its time, in milliseconds since 1970-01-01 UTC.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class FollowedUser:
+    "A user whose keys follow those on the home ledger."
+    id: UserId  # The user, who has the same id on both ledgers.
+    revocations: int  # How often it has revoked its standing authority there.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ChannelRecord:
+    "One ledger's side of its channel to another, in one token."
+    token: TokenId  # The token's number on this ledger.
+    client: ClientId  # This ledger's client of the other one.
+    links: Links  # Version and hash links.
+    peer: ChainId  # Chain id of the other ledger.
+    currency: Currency  # The token's name on both.
+    daily_limit_minor: Amount  # The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day. Reversals may take that to twice as much.
+    halt: Halt | None = None  # Why it neither takes payments nor applies messages, if it does not.
+    sent: Stream  # What this ledger has put into packets.
+    acknowledged: Stream  # The packets of which the other ledger has applied every message.
+    oldest: OldestPacket | None = None  # The block of the packet after those.
+    returned_minor: Amount  # The sum of the credits that came back, modulo 2¹²⁸.
+    last_returned: int  # The number of the last message that came back, or 0.
+    received: Stream  # What this ledger has applied. Its amount leaves out the credits that it has returned.
+    peer_time_ms: int  # The time of the other ledger's newest header that has changed this row.
+    day: int  # The UTC day of the next two sums, in days since 1970-01-01.
+    sent_today_minor: Amount  # What was sent on that day and has not come back.
+    received_today_minor: Amount  # What was credited on that day.
+    rules: Hash  # To or from the home ledger: the digest of the last rules that it has sent, or zero.
+    credit_minor: Amount  # To or from the home ledger: the credit outstanding that the other ledger has last reported.
+    users: List[FollowedUser]  # To the home ledger: the users that follow it. From it: some of those that `share_user` has named, which all of the token's channels carry.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class PaidFee:
+    "The fee that a payer has paid on its own ledger, and gets back with a returned payment."
+    amount_minor: Amount  # The amount.
+    receiver: WalletId  # The wallet that has received it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class Credit:
+    "Money that the sending ledger has debited."
+    id: PaymentId  # The posting that has debited it.
+    kind: PostingKind  # Its kind.
+    from_: WalletId | None = None  # The payer. An issuance has none, and neither has a reversal along a trail.
+    to: WalletId | None = None  # The payee. A redemption has none.
+    amount_minor: Amount  # The amount.
+    fee: PaidFee | None = None  # The fee, if there was one.
+    reference: str  # The reference, or empty.
+    item: Item | None = None  # The item of the posting.
+    refund_of: PaymentId | None = None  # For a refund, the id that its payment has on the receiving ledger.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SharedUser:
+    "A user whom the rules name. It has the same id and the same keys on every ledger."
+    id: UserId  # The user.
+    access: Access  # Its keys.
+    suspended: bool  # Whether it is suspended.
+    revocations: int  # How often it has revoked its standing authority.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SharedWallet:
+    "A wallet that a fee names. Each other ledger opens one for the same owner in its place."
+    id: WalletId  # Its id on the home ledger.
+    owner: UserId  # Its owner.
+    number: int  # The number of the wallet that stands for it on the other ledgers.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class SharedRules:
+    "All that applies to a token as a whole."
+    decimals: int  # Its decimal places.
+    issuer: UserId  # Its issuer, who holds every role that has no grant.
+    rules: TokenRules | None = None  # Its charter and policies, without the credit outstanding.
+    grants: List[Grant]  # Its roles.
+    freezes: List[Freeze]  # The freezes of the whole token.
+    users: List[SharedUser]  # The users that these name, and those that are shared with it, in ascending order.
+    wallets: List[SharedWallet]  # The wallets that these name, in ascending order.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageCredit:
+    "Pay this, or return it."
+    value: Credit
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageReturn:
+    "A credit of the receiving ledger was refused. That ledger has its packet, so the amount and the payer cannot be forged."
+    number: int  # The number of the credit's message.
+    payment: PaymentId  # Its id.
+    result: ResultCode  # The reason, as far as a stranger to the payee may know it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageReturns:
+    "What has gone back of a payment that came from the receiving ledger has changed."
+    payment: PaymentId  # The id of the payment there.
+    record: RefundRecord  # The sending ledger's record, of which the receiving one keeps a copy.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageRefundReversed:
+    "A refund that came from the receiving ledger was reversed."
+    payment: PaymentId  # The id that the refunded payment has there.
+    amount_minor: Amount  # The amount that counts as refunded no longer.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageRules:
+    "From the home ledger: the token's rules from now on."
+    value: SharedRules
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class MessageCreditOutstanding:
+    "To the home ledger, for its supply cap: the sending ledger's credit outstanding."
+    amount_minor: Amount  # The amount.
+
+Message: TypeAlias = MessageCredit | MessageReturn | MessageReturns | MessageRefundReversed | MessageRules | MessageCreditOutstanding  # What one ledger tells another about a token.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ChannelPacketRecord:
+    "Consecutive messages of one channel, from one block."
+    client: ClientId  # The sending ledger's client of the receiving one.
+    token: TokenId  # The token's number on the sending ledger.
+    last: int  # The number of its last message.
+    links: Links  # Version and hash links.
+    follows: Hash  # The `hash` of the packet before it, or zero.
+    hash: Hash  # The digest of `follows` and the messages. A ledger that was restored to an earlier block numbers other messages alike, but does not give them this hash.
+    height: int  # Height of its block.
+    time_ms: int  # Time of its block, in milliseconds since 1970-01-01 UTC.
+    messages: List[Message]  # The messages, until the packet is acknowledged. Then it has none, and can be retired.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RouteSubjectHold:
+    "A hold whose payee is on the other ledger."
+    value: PendingId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RouteSubjectSchedule:
+    "A schedule whose payee is there."
+    value: ScheduleId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RouteSubjectPayment:
+    "A payment to or from there, of which something has gone back."
+    value: PaymentId
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RouteSubjectUser:
+    "A user that was copied from there, the home ledger of a token."
+    value: UserId
+
+RouteSubject: TypeAlias = RouteSubjectHold | RouteSubjectSchedule | RouteSubjectPayment | RouteSubjectUser  # What has a route.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class RouteRecord:
+    "The other ledger of a hold, a schedule, a payment or a user."
+    key: RowKey  # The digest of the subject.
+    links: Links  # Version and hash links.
+    subject: RouteSubject  # The subject.
+    ledger: ClientId  # This ledger's client of the other one.
+    other_id: PaymentId | None = None  # For a payment, its id there.
+
+Record: TypeAlias = UserRecord | WalletRecord | TokenRecord | WalletStateRecord | TransactionRecord | PendingRecord | BundleRecord | ScheduleRecord | AuthorityRecord | ActionRecord | TermsRecord | FreezeRecord | ReversalRecord | ClaimRecord | AttributeRecord | Membership | RelationRecord | RowRecord | NettingRecord | NettingAccount | NettingLimit | QuotaRecord | SuspensionRecord | LabelRecord | ExternalIdRecord | RefundRecord | ClosureRecord | ClientRecord | PacketRecord | PacketReceipt | ZonePermitRecord | BindingRecord | MirrorTokenRecord | MirrorRecord | EvmAccountRecord | EvmCodeRecord | EvmStorageRecord | EvmReceiptRecord | BridgeRecord | BridgeTokenRecord | BridgeTransferRecord | RevocationRecord | PaymentRequestRecord | BooksRecord | CategoryRecord | ClassificationRecord | AccrualRecord | CloseRecord | InterbankRecord | WalletBankRecord | OriginRecord | ChannelRecord | ChannelPacketRecord | RouteRecord  # A version of a row of any table.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CarriedLabel:
@@ -3095,7 +3288,41 @@ class OperationCarry:
     number: int  # The number of steps before this one.
     step: CarryStep  # The step.
 
-Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationSetBank | OperationNetInterbank | OperationConfirmSettlement | OperationPrefundInterbank | OperationCarry  # One operation of a transaction.
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationLocate:
+    "Says on which other ledger a wallet is, so that later operations can pay it: transfers, splits, issuances, holds, schedules and payments of requests. It has no effect for a wallet of this ledger. If the other ledger does not have the wallet, the money comes back."
+    wallet: WalletId  # The wallet.
+    ledger: ClientId  # This ledger's client of the other one.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationOpenChannel:
+    "Opens a token's channel to another ledger, or sets its limit and ends its halt (`docs/guides/ledgers.md`). On the token's home ledger, the issuer signs. Elsewhere it is signed like `register_zone`."
+    token: TokenId  # The token.
+    ledger: ClientId  # This ledger's client of the other one.
+    daily_limit_minor: Amount  # The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day. At most 2⁹⁰.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationJoinToken:
+    "Adds another ledger's token to this one, with a channel to that ledger, its home. The token's policy and roles arrive on that channel. Signed like `register_zone`."
+    ledger: ClientId  # This ledger's client of the home ledger.
+    token: TokenId  # The token's number there.
+    symbol: str  # Its symbol here.
+    name: str  # Its name here.
+    decimals: int  # Its decimal places, which must be those that it has there.
+    daily_limit_minor: Amount  # The limit of the channel, as in `open_channel`.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationShareUser:
+    "Gives a user a copy on every ledger that has the token, as its officers have. The copy has the same id, and its keys follow those here. Signed like `register_zone`, on the token's home."
+    token: TokenId  # The token, which must have a channel.
+    user: UserId  # The user, such as that of a Wallets Manager. A token has at most 16.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class OperationSendPackets:
+    "System operation: puts the block's messages for other ledgers into packets. It is the last transaction of every block that has any."
+    height: int  # Height of the block, which gives each a unique transaction id.
+
+Operation: TypeAlias = OperationCreateUser | OperationCreateWallet | OperationCreateToken | OperationIssue | OperationRedeem | OperationTransfer | OperationRotateKeys | OperationParties | OperationRequire | OperationReserve | OperationPost | OperationVoid | OperationProposeBundle | OperationAgreeBundle | OperationDeclineBundle | OperationSchedule | OperationCancelSchedule | OperationSetAttribute | OperationEraseAttribute | OperationSetGuardians | OperationAction | OperationApproveAction | OperationRejectAction | OperationFinishAction | OperationSettleClaim | OperationPayInterest | OperationExpirePending | OperationRunSchedule | OperationChangeMembership | OperationApplyNotice | OperationDefine | OperationWrite | OperationCreateNetting | OperationPayIntoNetting | OperationPayOutOfNetting | OperationOpenNettingRound | OperationPostToNetting | OperationSettleNetting | OperationNetPayments | OperationLimitNetting | OperationSetQuota | OperationSuspendUser | OperationResumeUser | OperationCancelSchedules | OperationPurgeRelation | OperationRequireUnchanged | OperationStage | OperationLabel | OperationCloseWallet | OperationRefund | OperationRegisterZone | OperationReviveZone | OperationRelayPackets | OperationReportMisbehaviour | OperationZone | OperationContract | OperationBridge | OperationRevokeAuthority | OperationWindDownNetting | OperationCloseNettingAccount | OperationIncreaseHold | OperationDecreaseHold | OperationExtendHold | OperationSplit | OperationRequestPayment | OperationPayRequest | OperationCancelRequest | OperationExpireRequest | OperationOpenBooks | OperationDefineCategory | OperationClassify | OperationValueDate | OperationImportEntries | OperationSetInterbankTerms | OperationSetBank | OperationNetInterbank | OperationConfirmSettlement | OperationPrefundInterbank | OperationCarry | OperationLocate | OperationOpenChannel | OperationJoinToken | OperationShareUser | OperationSendPackets  # One operation of a transaction.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class TransactionBody:
@@ -3786,7 +4013,7 @@ class WalletView:
     next_token: TokenId | None = None  # If the wallet has further balances, pass this as `from_token` to get them.
     height: int  # The response reflects at least this block height.
 
-AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing", "interbank"]  # The kind of an account.
+AccountKind: TypeAlias = Literal["balance", "reserved", "issuance", "netting", "clearing", "interbank", "remote"]  # The kind of an account.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentLabel:
@@ -3821,6 +4048,7 @@ class JournalEntry:
     item: str | None = None  # The id of the hold, bundle, schedule, action, claim or refunded payment behind the posting.
     payment_id: PaymentId | None = None  # The posting's id if it is a payment, which its receiver can refund.
     refunded_payment: PaymentId | None = None  # The payment that the posting refunds.
+    origin: PaymentId | None = None  # For money from another ledger, the id of its debit there.
     label: PaymentLabel | None = None  # The operation's label, completed by that of the hold, bundle or payment from which the posting stems, as far as the client may read them. Proofs do not cover it.
     label_unavailable: bool = False  # Whether a label that the entry may inherit is in a block that the node could not read.
     is_booked: bool  # False if the posting only sets money aside or releases it, within one wallet.
@@ -3948,9 +4176,9 @@ class Statement:
     is_final: bool  # Whether this is the last page and no entry can be added: the ledger has a block after the period or, by value date, the period is closed.
     next_cursor: str | None = None  # Pass as `cursor`, with the same other parameters, to get the next page; null on the last.
 
-PaymentStatus: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "partly_refunded", "refunded", "partly_reversed", "reversed"]  # The present status of a payment or hold.
+PaymentStatus: TypeAlias = Literal["held", "paid", "captured", "released", "expired", "failed", "partly_refunded", "refunded", "partly_reversed", "reversed", "pending", "returned"]  # The present status of a payment or hold.
 
-PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed", "reinstated"]  # What happened to a payment or hold.
+PaymentStepKind: TypeAlias = Literal["held", "extended", "paid", "captured", "released", "expired", "failed", "refunded", "refund_reversed", "reversed", "reinstated", "returned"]  # What happened to a payment or hold.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class PaymentStep:
@@ -3966,9 +4194,10 @@ class PaymentStep:
 class PaymentView:
     "A payment: a transfer, a capture, a scheduled or netted payment, or a leg of a bundle. It can also be a refund, or a payment or hold that failed. A payment between banks has an id in each bank's token. That in the payee's token, which has `payer_token`, is the one to refund."
     id: PaymentId  # Payment id.
-    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token.
+    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token. From another ledger, its id there.
     status: PaymentStatus  # The present status.
     failure: ResultCode | None = None  # The reason if the status is `failed`.
+    return_reason: ResultCode | None = None  # The reason if the status is `returned`.
     transaction_id: TransactionId  # Id of the transaction.
     height: int  # Height of the block.
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
@@ -3982,6 +4211,8 @@ class PaymentView:
     to: WalletId  # The wallet that was paid.
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    payer_ledger: ClientId | None = None  # This ledger's client of the payer's ledger, if that is another one.
+    payee_ledger: ClientId | None = None  # The same for the payee's ledger.
     value_date: Date | None = None  # The value date, if the payment names one.
     amount_minor: Amount  # The amount, without the fee.
     fee_minor: Amount  # The fee that the payer paid on top, in its own token.
@@ -4205,7 +4436,7 @@ class InterbankPosition:
     net_position_minor: SignedAmount  # All that its customers have received from other banks, less all that they have sent.
     agreements: List[AgreementView]  # The banks for which it has set terms, in order of their tokens.
 
-EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.guardians_change_requested", "user.guardians_change_rejected", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
+EventType: TypeAlias = Literal["transaction.succeeded", "transaction.failed", "payment.succeeded", "payment.declined", "payment.refunded", "payment.reversed", "payment.refund_reversed", "payment.reinstated", "refund.declined", "hold.placed", "hold.declined", "hold.increased", "hold.increase_declined", "hold.decreased", "hold.extended", "hold.captured", "hold.capture_declined", "hold.released", "hold.expired", "payment_request.created", "payment_request.paid", "payment_request.cancelled", "payment_request.expired", "schedule.created", "schedule.declined", "schedule.paid", "schedule.bounced", "schedule.ended", "schedule.cancelled", "funds.issued", "funds.redeemed", "funds.seized", "funds.reversed", "funds.moved", "funds.sent", "funds.returned", "funds.declined", "fee.charged", "interest.paid", "interbank.settled", "period.closed", "claim.created", "claim.paid", "claim.cancelled", "wallet.opened", "wallet.closed", "wallet.reopened", "wallet.frozen", "wallet.unfrozen", "wallet.terms_changed", "wallet.labelled", "user.created", "user.keys_changed", "user.suspended", "user.resumed", "user.frozen", "user.unfrozen", "user.authority_revoked", "user.guardians_changed", "user.guardians_change_requested", "user.guardians_change_rejected", "user.recovery_requested", "user.recovery_rejected", "user.attribute_set", "user.attribute_erased", "user.labelled", "token.frozen", "token.unfrozen", "order.updated"]  # The type of an event: its object, a dot, and what has happened to it.
 
 @dataclass(frozen=True, kw_only=True, slots=True)
 class EventPayment:
@@ -4216,6 +4447,8 @@ class EventPayment:
     to: WalletId  # Receiving wallet.
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    payer_ledger: ClientId | None = None  # This ledger's client of the payer's ledger, if that is another one.
+    payee_ledger: ClientId | None = None  # The same for the payee's ledger.
     value_date: Date | None = None  # The value date, if the transaction names one; absent in `payment.refunded`.
     amount_minor: Amount  # The amount, without its fee.
     reference: str | None = None  # Payment reference, or empty; null in `payment.refunded`.
@@ -4231,6 +4464,8 @@ class EventMovement:
     to: WalletId | None = None  # Receiving wallet; null if the money goes to no wallet.
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    payer_ledger: ClientId | None = None  # This ledger's client of the payer's ledger, if that is another one.
+    payee_ledger: ClientId | None = None  # The same for the payee's ledger.
     value_date: Date | None = None  # The value date, if the transaction names one.
     amount_minor: Amount  # The amount.
     reference: str  # Payment reference, or empty.
@@ -4317,13 +4552,14 @@ class OrderUpdate:
 class MovementView:
     "Money that entered or left a wallet, or a failed attempt to move it."
     id: PaymentId  # Its transaction and the number of its posting.
-    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token.
+    other_id: PaymentId | None = None  # Between banks, its id in the other bank's token. From another ledger, its id there.
     kind: str  # What it is.
     posting_kind: PostingKind  # The rule that moved the money.
     author: UserId  # The author of its transaction or, for a scheduled payment, its payer.
     operation: int  # Zero-based index of the operation.
     status: PaymentStatus  # The present status.
     failure: ResultCode | None = None  # The reason if the status is `failed`.
+    return_reason: ResultCode | None = None  # The reason if the status is `returned`.
     height: int  # Height of the block.
     time_ms: int  # Time of the block, in milliseconds since 1970-01-01 UTC.
     token: TokenId  # Token id.
@@ -4331,6 +4567,8 @@ class MovementView:
     to: WalletId | None = None  # The wallet that it entered; null if it went to no wallet, as in a redemption.
     payer_token: TokenId | None = None  # The token of the payer's bank, if that is another one.
     payee_token: TokenId | None = None  # The token of the payee's bank, if that is another one.
+    payer_ledger: ClientId | None = None  # This ledger's client of the payer's ledger, if that is another one.
+    payee_ledger: ClientId | None = None  # The same for the payee's ledger.
     value_date: Date | None = None  # The value date, if it names one.
     amount_minor: Amount  # The amount, without the fee.
     fee_minor: Amount  # The fee that the payer paid on top, in its own token.
@@ -4579,6 +4817,31 @@ class Alert:
     count: int  # Number of refusals since the alert was raised.
     age_s: int  # Seconds since the alert was raised.
     idle_s: int  # Seconds since the latest refusal.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ChannelView:
+    "One ledger's side of its channel to another, in one token."
+    ledger: str  # This ledger's name for the other one.
+    peer: ChainId  # The other ledger's chain id.
+    client: ClientId  # This ledger's client of it.
+    token: TokenId  # The token's number on this ledger.
+    symbol: str  # Its symbol.
+    decimals: int  # Its decimal places.
+    home: ChainId  # Chain id of its home ledger.
+    daily_limit_minor: Amount  # The largest payment, and the most by which payments from the other ledger may exceed those to it in one UTC day.
+    problem: str | None = None  # Why it takes no payments, if it does not.
+    messages_in_transit: int  # The number of messages that the other ledger has not acknowledged.
+    in_transit_minor: Amount  # The money in those. The other ledger may have credited some of it.
+    oldest_height: int | None = None  # The height of the oldest of them. Every payment below it has been credited or returned.
+    oldest_ms: int | None = None  # The time of its block, in milliseconds since 1970-01-01 UTC.
+    last_returned: int  # The number of the last message that came back, or 0.
+    position_minor: SignedAmount  # All that has gone to the other ledger, less all that has come from it.
+
+@dataclass(frozen=True, kw_only=True, slots=True)
+class ChannelList:
+    "A ledger's sides of all its channels."
+    height: int  # A final height, up to which they have all messages. Pass it as `after` to wait for a change.
+    channels: List[ChannelView]  # The channels, in order of token.
 
 ClientStatus: TypeAlias = Literal["active", "frozen", "expired"]  # Whether a client can be used.
 

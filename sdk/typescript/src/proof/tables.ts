@@ -57,10 +57,13 @@ export const TABLES = {
   interbank: "interbank_agreements",
   wallet_bank: "wallet_banks",
   origin: "origins",
+  channel: "channels",
+  channel_packet: "channel_packets",
+  route: "routes",
 } as const;
 
 /** Returns the parts of a key that is a concatenation of fields, in hexadecimal. */
-export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" | "wallet_bank" | "origin" }>): string[] {
+export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet" | "token" | "wallet_state" | "pending" | "bundle" | "schedule" | "action" | "terms" | "claim" | "membership" | "relation" | "row" | "netting" | "netting_account" | "quota" | "suspension" | "closure" | "zone_client" | "zone_packet" | "zone_receipt" | "zone_permit" | "mirror_token" | "mirror" | "evm_code" | "evm_receipt" | "bridge" | "bridge_token" | "bridge_transfer" | "revocation" | "payment_request" | "books" | "classification" | "accrual" | "interbank" | "wallet_bank" | "origin" | "channel" | "channel_packet" | "route" }>): string[] {
   switch (row.table) {
     case "user": return [bytesToHex(encode(ledger.UserId, row.id))];
     case "wallet": return [bytesToHex(encode(ledger.WalletId, row.id))];
@@ -99,5 +102,8 @@ export function keyFields(row: Extract<ledger.Record, { table: "user" | "wallet"
     case "interbank": return [bigEndian(row.token, 4), bigEndian(row.other, 4)];
     case "wallet_bank": return [bytesToHex(encode(ledger.WalletId, row.wallet))];
     case "origin": return [bigEndian(row.number, 4)];
+    case "channel": return [bigEndian(row.token, 4), bytesToHex(encode(ledger.ClientId, row.client))];
+    case "channel_packet": return [bytesToHex(encode(ledger.ClientId, row.client)), bigEndian(row.token, 4), bigEndian(row.last, 8)];
+    case "route": return [bytesToHex(encode(ledger.Hash, row.key))];
   }
 }
