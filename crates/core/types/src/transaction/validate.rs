@@ -30,31 +30,54 @@ use crate::transaction::{
 };
 use std::collections::BTreeSet;
 
+/// Returns whether protocol version 1 lacks this kind of operation.
+fn is_new_kind(operation: &Operation) -> bool {
+    use Operation::{Carry, JoinToken, Locate, OpenChannel, SendPackets, ShareUser};
+    matches!(
+        operation,
+        Carry { .. }
+            | Locate { .. }
+            | OpenChannel { .. }
+            | JoinToken { .. }
+            | ShareUser { .. }
+            | SendPackets { .. }
+    )
+}
+
+/// Returns whether a condition of it names a table that this version lacks.
+fn names_new_table(operation: &Operation) -> bool {
+    let is_new = |condition: &Condition| match condition {
+        Condition::Unchanged { table, .. } => table.protocol() > protocol::FIRST,
+        _ => false,
+    };
+    match operation {
+        Operation::Require { condition } => is_new(condition),
+        Operation::ProposeBundle { conditions, .. } => conditions.iter().any(is_new),
+        _ => false,
+    }
+}
+
+/// Returns whether it has another value that this version lacks.
+fn has_new_content(operation: &Operation) -> bool {
+    match operation {
+        Operation::SetGuardians { grant, .. } => grant.holders.is_empty(),
+        Operation::Action { request, .. }
+            if let AdminAction::ClosePeriod { lines, .. } = &request.action =>
+        {
+            lines.iter().any(|line| line.account == "remote")
+        }
+        Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
+            evidence.iter().flat_map(ReversalEvidence::postings).any(|(_, it)| it.is_new())
+        }
+        _ => false,
+    }
+}
+
 impl TransactionBody {
     /// Returns the first protocol version that has everything in `operations`.
     #[must_use]
     pub fn version_for(operations: &[Operation]) -> u8 {
-        let is_new_condition = |condition: &Condition| matches!(condition, Condition::Unchanged { table, .. } if table.protocol() > protocol::FIRST);
-        let is_new = |operation: &Operation| match operation {
-            Operation::SetGuardians { grant, .. } => grant.holders.is_empty(),
-            Operation::Carry { .. }
-            | Operation::Locate { .. }
-            | Operation::OpenChannel { .. }
-            | Operation::JoinToken { .. }
-            | Operation::ShareUser { .. }
-            | Operation::SendPackets { .. } => true,
-            Operation::Require { condition } => is_new_condition(condition),
-            Operation::ProposeBundle { conditions, .. } => conditions.iter().any(is_new_condition),
-            Operation::Action { request, .. }
-                if let AdminAction::ClosePeriod { lines, .. } = &request.action =>
-            {
-                lines.iter().any(|line| line.account == "remote")
-            }
-            Operation::Action { evidence, .. } | Operation::ApproveAction { evidence, .. } => {
-                evidence.iter().flat_map(ReversalEvidence::postings).any(|(_, it)| it.is_new())
-            }
-            _ => false,
-        };
+        let is_new = |it| is_new_kind(it) || names_new_table(it) || has_new_content(it);
         if operations.iter().any(is_new) { protocol::SECOND } else { protocol::FIRST }
     }
 

@@ -133,7 +133,19 @@ fn check_ledger(tx: &Transaction<'_>, action: &AdminAction) -> OperationResult {
         {
             tx.check_at_home(token)
         }
-        _ => Ok(()),
+        AdminAction::Redeem { .. }
+        | AdminAction::Freeze { .. }
+        | AdminAction::Unfreeze { .. }
+        | AdminAction::SetTerms { .. }
+        | AdminAction::Reverse { .. }
+        | AdminAction::Recover { .. }
+        | AdminAction::Audit { .. }
+        | AdminAction::Seize { .. }
+        | AdminAction::Reinstate { .. }
+        | AdminAction::ClosePeriod { .. }
+        | AdminAction::CancelClaim { .. }
+        | AdminAction::Book { .. }
+        | AdminAction::SetGuardians { .. } => Ok(()),
     }
 }
 
