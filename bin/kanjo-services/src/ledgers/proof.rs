@@ -175,7 +175,10 @@ pub(super) fn verify(ctx: &Context, args: &VerifyArgs) -> CliResult {
     };
 
     let to = credit.posting.to.wallet();
-    let side = |genesis: &Genesis, wallet, line: &JournalLine| json!({ "chain": genesis.chain_id(), "wallet": wallet, "height": line.height, "time_ms": line.time_ms });
+    let side = |genesis: &Genesis, wallet, line: &JournalLine| {
+        let (chain, JournalLine { height, time_ms, .. }) = (genesis.chain_id(), line);
+        json!({ "chain": chain, "wallet": wallet, "height": height, "time_ms": time_ms })
+    };
     let json = json!({
         "ok": true, "payment": id, "amount_minor": sent.amount, "symbol": token.symbol,
         "decimals": token.decimals, "debit": side(source, from, &debit), "credit": side(target, to, &credit),

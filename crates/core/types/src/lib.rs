@@ -36,7 +36,7 @@
 //! | `posting`, `split` | single movements of money, and the division of one among several payees |
 //! | `block` + `sub_chain` | headers, which hold sub-blocks and determine the next ones |
 //! | `membership` + `quorum` | the cluster; a membership holds quorums, which count its members |
-//! |`money`+`calendar`+`books`+`interbank`+`quota`+`zone`+`bridge`+`carry`+`crossing`+`record`|rows|
+//! |`money`+`calendar`+`books`+`interbank`+`quota`+`zone`+`bridge`+`carry`+`crossing`+`record`|row|
 //! | `transaction` | operations, their stateless aspects, and transactions |
 //! | `genesis`, `governors` | the first state, and the governors' certificates |
 //! | `journal` + `stored` | the journal and stored blocks; each is rebuilt from the other |

@@ -188,7 +188,8 @@ pub(super) struct EvidenceQuery {
             description = "The slots whose packets are proven: at most 128 ascending runs and 1,024 slots."),
         ("receipts" = Option<String>, Query, pattern = "^[0-9]+-[0-9]+(,[0-9]+-[0-9]+)*$", example = "0-40",
             description = "The same for receipts."),
-        ("channel" = Option<schema::TokenId>, Query, description = "The token whose channel is proven, with its packets of up to 2,048 messages."),
+        ("channel" = Option<schema::TokenId>, Query,
+            description = "The token whose channel is proven, with its packets of up to 2,048 messages."),
         ("applied" = Option<u64>, Query, description = "The number of the message after which those begin; by default 0.")),
     responses((status = 200, body = schema::Binary, content_type = "application/octet-stream", description = "The evidence."),
         (status = 404)))]

@@ -25,14 +25,15 @@ fn all_scenarios_pass_and_cover_every_result_code() {
     let seen: BTreeSet<String> = played.into_iter().flatten().flatten().collect();
     // Exempt from coverage: 4 billion tokens don't fit in a test, other limits have their own
     // tests, the refusals that follow `BadSignature` come from the node, netting needs proofs that
-    // tables cannot express, zones need two ledgers (`testing/zones`), and contracts and bridges
-    // have their own module.
+    // tables cannot express, zones and channels need two ledgers (`testing/zones`), and contracts
+    // and bridges have their own module.
     let results = ResultCode::ALL.iter().filter(|code| !NOT_COVERED_BY_SCENARIOS.contains(code));
     let netting = ResultCode::UnknownNetting..ResultCode::QuotaExceeded;
     let zones = ResultCode::ZoneNotAllowed..=ResultCode::ForeignRefusal;
     let pools = ResultCode::BridgeHalted..=ResultCode::BalanceNotProven;
-    let elsewhere = |code: &ResultCode| zones.contains(code) || pools.contains(code);
-    let results = results.filter(|code| !netting.contains(*code) && !elsewhere(code));
+    let channels = ResultCode::NoChannel..=ResultCode::NotShareable;
+    let elsewhere = |code| [&zones, &pools, &channels].iter().any(|it| it.contains(code));
+    let results = results.filter(|code| !netting.contains(*code) && !elsewhere(*code));
     let of_node = Refusal::Overloaded..Refusal::SignerSuspended;
     let of_zones = Refusal::InvalidZoneMoney..=Refusal::InvalidBridge;
     let own_tests = [
@@ -44,6 +45,7 @@ fn all_scenarios_pass_and_cover_every_result_code() {
         Refusal::InvalidCarry,
         Refusal::LedgerLoading,
         Refusal::CarryOutOfOrder,
+        Refusal::InvalidChannel,
     ];
     let in_tables = |code: &&Refusal| !own_tests.contains(*code) && !of_zones.contains(*code);
     let refusals = Refusal::ALL.iter().filter(|code| !of_node.contains(*code)).filter(in_tables);

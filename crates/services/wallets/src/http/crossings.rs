@@ -71,10 +71,28 @@ impl Manager {
         &self,
         views: impl IntoIterator<Item = &'v mut MovementView>,
     ) -> Result<()> {
+        self.complete_from(views, |_| true)
+    }
+
+    /// Does the same for a list, which a ledger that has stopped must not hold up. The payments
+    /// from there say that they are incomplete.
+    pub(super) fn complete_list(&self, views: &mut [MovementView]) -> Result<()> {
+        self.complete_from(views, |client| self.is_running(client))
+    }
+
+    fn is_running(&self, client: ClientId) -> bool {
+        self.ledger_behind(client).is_none_or(|it| !it.watch.sight().is_down())
+    }
+
+    fn complete_from<'v>(
+        &self,
+        views: impl IntoIterator<Item = &'v mut MovementView>,
+        is_asked: impl Fn(ClientId) -> bool,
+    ) -> Result<()> {
         let crossed = views.into_iter().filter(|it| it.payer_ledger.or(it.payee_ledger).is_some());
         let crossed: Vec<_> = crossed.collect();
         let origins = crossed.iter().filter_map(|it| it.payer_ledger.zip(it.other_id));
-        let debits = self.debits(&Vec::from_iter(origins))?;
+        let debits = self.debits(&Vec::from_iter(origins.filter(|it| is_asked(it.0))))?;
         for view in crossed {
             if let Some(origin) = origin_of(view) {
                 view.id = origin;
@@ -174,12 +192,10 @@ impl Manager {
     /// before it was submitted: if that has not changed, nothing has come back, and no node need be
     /// asked.
     pub(super) async fn await_credits(&self, receipt: &mut Receipt, returns: Option<u64>) {
-        let is_up =
-            |client| self.ledger_behind(client).is_none_or(|it| !it.watch.sight().is_down());
         let mut awaited =
             Vec::from_iter(receipt.movements.iter_mut().flatten().filter(|it| is_awaited(it)));
         let payees = Vec::from_iter(awaited.iter().filter_map(|it| it.payee_ledger));
-        if payees.is_empty() || !payees.iter().copied().all(is_up) {
+        if payees.is_empty() || !payees.iter().all(|it| self.is_running(*it)) {
             return;
         }
         let now = self.ledger.watch.answers(receipt.at.height, &payees, ANSWER_WAIT).await;

@@ -432,7 +432,10 @@ impl Manager {
                 let mut resume_after = list.next_after.0.clone();
                 resume_after.set(&self.ledger, *kept);
                 let lost = LedgerEventId::new(self.ledger.name(), *kept);
-                error.body.detail = format!("A restore has lost that ledger's events after {lost}. Undo them, and resume after {resume_after}.");
+                error.body.detail = format!(
+                    "A restore has lost that ledger's events after {lost}. Undo them, and resume \
+                     after {resume_after}."
+                );
             }
             error
         })?;
@@ -461,13 +464,19 @@ pub(super) async fn list(
         // The events of a ledger that has stopped follow once it is back.
         let is_read = |it: &&Arc<Ledger>| !it.watch.sight().is_down();
         let ledgers = Vec::from_iter(manager.ledgers.iter().filter(is_read));
+        let is_any_down = ledgers.len() < manager.ledgers.len();
         for (left, ledger) in (1..=ledgers.len()).rev().zip(ledgers.iter().rev()) {
             let share = limit.saturating_sub(list.events.len()).div_ceil(left);
             // The home comes last, and waits only if the others had nothing.
             let wait = wait == Some(true) && left == 1 && list.events.is_empty() && !list.has_more;
-            match share {
-                0 => list.has_more = true,
-                share => manager.on(ledger.index).read_events(&mut list, share, wait)?,
+            if share == 0 {
+                list.has_more = true;
+                continue;
+            }
+            match manager.on(ledger.index).read_events(&mut list, share, wait) {
+                // So does a payment from there, whose external id only its debit has.
+                Err(error) if error.body.code == problem::LEDGER_UNAVAILABLE && is_any_down => {}
+                read => read?,
             }
         }
         let home = list.next_after.on(&manager.ledger);

@@ -264,7 +264,7 @@ impl Manager {
                 !(has_debits && origin_of(view).and(view.payer_ledger).is_some_and(is_served))
             });
             it.prefetch(views.iter().flat_map(wallets_of))?;
-            it.complete(&mut views)?;
+            it.complete_list(&mut views)?;
             let token =
                 parameters.token.as_ref().map(|token| it.token(token)).transpose()?.map(|it| it.id);
             let mut payments = Vec::new();

@@ -1,7 +1,7 @@
 //! The ledgers that a manager serves: its home, and those that share the home's tokens.
 //!
 //! ```text
-//!  request ─▶ plan on the home ─▶ its payer is elsewhere ─▶ plan there ─▶ debit ─▶ wait for the credit
+//!  request ─▶ plan at home ─▶ its payer is elsewhere ─▶ plan there ─▶ debit ─▶ await the credit
 //! ```
 //! # Invariants
 //! - The manager's user has the same id on all of them, and its treasury is on the home.

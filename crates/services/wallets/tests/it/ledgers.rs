@@ -434,6 +434,8 @@ fn lists_events_and_webhooks_have_each_payment_once() {
 #[test]
 fn a_ledger_that_stops_stops_only_its_own_customers() {
     let mut world = World::new();
+    world.app.post("top-ups", "", funding(&world.wendy, "100")).ok();
+    world.app.post("payments", "", order(&world.wendy, "alice", "1", "early")).ok();
     world.west.stop();
     let app = &world.app;
     wait("the manager has noticed", || {
@@ -446,7 +448,8 @@ fn a_ledger_that_stops_stops_only_its_own_customers() {
         app.post("customers", "", json!({ "external_id": format!("late-{number}") })).ok();
     }
     app.get("customers/alice/statement?token=USD").ok();
-    app.get("payments?customer=alice").ok();
+    let listed = app.get("payments?customer=alice&kind=payment").ok();
+    assert_eq!(listed["payments"].as_array().unwrap().last().unwrap()["is_complete"], false);
     app.get("events").ok();
     app.post("customers", "", json!({ "external_id": world.shop })).is(503, "ledger_unavailable");
 }
@@ -460,6 +463,7 @@ fn while_the_home_is_down_the_others_pay_and_a_revocation_reaches_every_process(
     // This process has not met any customer or token.
     let second = world.manager.copy(&world.home.client).unwrap();
     let (app, till) = (second.admin(), till.at(&second.admin()));
+    let after = world.app.get("events?limit=256").ok()["next_after"].take();
     world.home.stop();
     wait("it has noticed", || {
         each(&app.get("status").ok()["problems"], "code").to_string().contains("ledger_down")
@@ -473,7 +477,9 @@ fn while_the_home_is_down_the_others_pay_and_a_revocation_reaches_every_process(
         app.get(&format!("customers/{wendy}/balances")).ok()["balances"][0]["balance"],
         "89.90"
     );
-    assert!(app.get("events").ok()["events"].to_string().contains("payment.succeeded"));
+    let events = app.get(&format!("events?after={}", after.as_str().unwrap())).ok();
+    assert_eq!(each(&events["events"], "type"), json!(["payment.succeeded"]));
+    assert_eq!(app.get("events").ok()["events"], json!([]), "the top-up needs the home");
     till.post("payments", "", order("alice", &shop, "1", "b")).is(503, "ledger_unavailable");
 
     world.app.post("admin/credentials/till/revoke", "", json!({})).is(503, "settings_not_shared");

@@ -174,3 +174,21 @@ fn a_shared_user_signs_on_every_ledger_and_pays_its_treasury_without_a_fee() {
     }
     ledgers.audit();
 }
+
+#[test]
+fn a_token_is_joined_once_and_in_a_transaction_of_its_own() {
+    let mut ledgers = Ledgers::new();
+    let (ledger, token) = (ledgers.channel(1, 0).client, ledgers.tokens[0]);
+    let join = |daily_limit| {
+        let (symbol, name) = ("TWIN".to_owned(), "Twin".to_owned());
+        Operation::JoinToken { ledger, token, symbol, name, decimals: 0, daily_limit }
+    };
+    let owner = ledgers.chains[1].user(GOVERNOR);
+    let mut run = |operations| {
+        ledgers.chains[1].run(&[GOVERNOR], operations).map(|it| it.result).map_err(|it| it.refusal)
+    };
+    assert_eq!(run(vec![join(Amount(1))]), Ok(ResultCode::NotShareable));
+    assert_eq!(run(vec![join(Amount(1 << 91))]), Err(Refusal::InvalidChannel));
+    let other = Operation::CreateWallet { owner, number: 9 };
+    assert_eq!(run(vec![join(Amount(1)), other]), Err(Refusal::InvalidChannel));
+}
