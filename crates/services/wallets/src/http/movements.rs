@@ -92,7 +92,7 @@ pub(super) struct PaymentDetails {
     unrecovered: Decimal,
     /// What has happened to it, oldest first.
     timeline: Vec<Step>,
-    /// False if blocks that the ledger has pruned may hold its label or further steps.
+    /// False if pruned blocks, or a ledger that is down, may hold its label or further steps.
     is_complete: bool,
 }
 
