@@ -89,7 +89,7 @@ impl Suite {
             Self::Drills => Some((&["lab"], "drill_")),
             Self::Sql => Some((&["sql", "sql_server"], "")),
             Self::Apps => Some((&["apps"], "")),
-            Self::Zones => Some((&["cli", "relay", "zones"], "zone_")),
+            Self::Zones => Some((&["cli", "relay", "zones"], "zone_|ledgers::")),
             Self::Containers
             | Self::Kubernetes
             | Self::SecurityModules

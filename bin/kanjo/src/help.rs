@@ -28,7 +28,7 @@ const TOPICS: &[(&str, &[&str])] = &[
     ),
     ("Governance", &["action", "freeze", "unfreeze", "reverse", "seize", "claim"]),
     ("Inspect", &["status", "alerts", "tx", "block", "proof", "genesis", "verify"]),
-    ("Zones", &["zone", "relay", "bank", "interbank"]),
+    ("Ledgers and zones", &["ledgers", "zone", "relay", "bank", "interbank"]),
     ("Contracts and other chains", &["contract", "bridge"]),
     ("Netting", &["netting", "terminal"]),
     (
@@ -56,7 +56,7 @@ const TOPICS: &[(&str, &[&str])] = &[
 
 /// The top-level commands that `kanjo-services` defines.
 const SERVICE_COMMANDS: &[&str] =
-    &["bank", "bridge", "events", "netting", "relay", "terminal", "wallets-manager"];
+    &["bank", "bridge", "events", "ledgers", "netting", "relay", "terminal", "wallets-manager"];
 
 /// Returns the definition of the command line, with the grouped top-level help.
 pub fn command() -> Command {

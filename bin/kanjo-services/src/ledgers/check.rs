@@ -22,7 +22,7 @@ use std::path::PathBuf;
 pub struct CheckArgs {
     /// The genesis file of each ledger, from a source that you trust.
     #[arg(required = true, value_name = "GENESIS")]
-    files: Vec<PathBuf>,
+    genesis: Vec<PathBuf>,
     #[command(flatten)]
     trust: TrustArgs,
 }
@@ -52,7 +52,7 @@ fn print(report: &SupplyReport) {
 pub(super) fn check(ctx: &Context, args: &CheckArgs) -> CliResult {
     super::refuse_trusted_header(&args.trust)?;
     let mut files =
-        args.files.iter().map(|file| read_genesis(file)).collect::<CliResult<Vec<_>>>()?;
+        args.genesis.iter().map(|file| read_genesis(file)).collect::<CliResult<Vec<_>>>()?;
     let mut seen = std::collections::BTreeSet::new();
     files.retain(|genesis| seen.insert(genesis.chain_id()));
     let node = ctx.client()?;

@@ -336,6 +336,10 @@ fn derive(vector: &Vector) -> Vec<(String, String)> {
             check_round_trip::<Operation>(vector);
             vec![]
         }
+        "Posting" => {
+            check_round_trip::<kanjo_types::journal::Posting>(vector);
+            vec![]
+        }
         "Evidence" => {
             check_round_trip::<ReversalEvidence>(vector);
             vec![]
@@ -394,8 +398,8 @@ fn vectors_cover_every_operation_record_and_table() {
         let of_kind = vectors.iter().filter(|vector| vector.r#type == kind);
         of_kind.map(|vector| vector.bytes[..2].to_owned()).collect()
     };
-    assert_eq!(tags("Operation").len(), 79);
-    assert_eq!(tags("Record").len(), 51);
+    assert_eq!(tags("Operation").len(), 84);
+    assert_eq!(tags("Record").len(), 54);
     assert_eq!(tags("Value").len(), 14);
     let defined = vectors.iter().filter(|vector| vector.name.starts_with("define: "));
     let changes: BTreeSet<&str> = defined

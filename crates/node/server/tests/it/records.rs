@@ -218,6 +218,8 @@ fn rows_of_every_table_can_be_read_traced_listed_and_proven() {
     tables.extend([Table::Closes, Table::InterbankAgreements, Table::WalletBanks]);
     // `kanjo import` reads this one.
     tables.push(Table::Origins);
+    // Relayers and the check of the supply read these.
+    tables.extend([Table::Channels, Table::ChannelPackets, Table::Routes]);
     assert_eq!(tables, Table::ALL);
     for (table, text, key) in &sample_keys {
         let table_name = name(*table);

@@ -503,14 +503,17 @@ impl Cluster {
     /// Has the governor change the membership through member `at`. The leader refuses that until it
     /// knows that enough voters are up, which can be after the first payment.
     pub fn change_membership(&self, at: usize, change: MembershipChange) {
-        let draft = self.draft(0).operation(kanjo_types::Operation::ChangeMembership { change });
-        let signed = draft.sign(&key(0)).expect("a transaction");
+        let operation = kanjo_types::Operation::ChangeMembership { change };
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
-            match self.client(at).submit_for_outcome(&signed) {
+            let signed = self.draft(0).operation(operation.clone()).sign(&key(0));
+            match self.client(at).submit_for_outcome(&signed.expect("a transaction")) {
                 Ok(SubmitOutcome::Recorded { result: ResultCode::Ok, .. }) => return,
-                Ok(SubmitOutcome::Refused { refusal: Refusal::TooFewVoters, .. })
-                    if Instant::now() < deadline => {}
+                // A member's notice can be in the same block.
+                Ok(
+                    SubmitOutcome::Refused { refusal: Refusal::TooFewVoters, .. }
+                    | SubmitOutcome::Recorded { result: ResultCode::MembershipChanged, .. },
+                ) if Instant::now() < deadline => {}
                 other => panic!("the membership was not changed: {other:?}"),
             }
             std::thread::sleep(Duration::from_millis(50));
