@@ -1,23 +1,25 @@
-/** The console of a real cluster through its gateway, and of real zones. */
+/** The console of a real cluster through its gateway, and of real zones and channels. */
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 import { test as base, expect, inspect, tamper } from "../support";
 import { BINARY, WEB } from "../support/node";
-import { runSql, switchToJapanese } from "./helpers";
+import { runSql, signIn, switchToJapanese } from "./helpers";
+
+const PASSPHRASE = "only for this test";
 
 const test = base.extend<{ launch: (...args: string[]) => Promise<any> }>({
   baseURL: ({}, use) => use(undefined),
-  /** Starts `kanjo --json ARGS` in a temporary directory, and returns its first line. */
+  /** Starts `kanjo --json ARGS` in a temporary directory, and returns its first line with that `cwd`. */
   async launch({}, use) {
     const [cwd, stops] = [mkdtempSync(join(tmpdir(), "kanjo-web-")), [] as (() => Promise<unknown>)[]];
     await use(async (...args) => {
-      const env = { ...process.env, KANJO_WEB: WEB, KANJO_HOME: join(cwd, "home") };
+      const env = { ...process.env, KANJO_WEB: WEB, KANJO_HOME: join(cwd, "home"), KANJO_PASSPHRASE: PASSPHRASE };
       const child = spawn(BINARY, ["--json", ...args], { cwd, env, stdio: ["ignore", "pipe", "ignore"] });
       const closed = once(child, "close");
       stops.unshift(() => (child.kill(), closed));
@@ -25,7 +27,7 @@ const test = base.extend<{ launch: (...args: string[]) => Promise<any> }>({
         once(createInterface(child.stdout), "line"),
         closed.then(() => [`"${args} has ended"`]),
       ]);
-      return JSON.parse(line);
+      return { ...JSON.parse(line), cwd };
     });
     for (const stop of stops) await stop();
     rmSync(cwd, { recursive: true, force: true });
@@ -122,4 +124,25 @@ test("a packet stays in flight while the relayer rests, and its order is then de
   await expect(order("Poster")).toContainText("Refused");
   await switchToJapanese(page);
   await inspect(page, "console-zones-ja");
+});
+
+test("money is in transit to another ledger until a relayer runs", async ({ page, launch }) => {
+  const start = (name: string) => launch("node", "--data", name, "--listen", "127.0.0.1:0", "--init", name);
+  const [east, west] = [await start("east"), await start("west")];
+  const [cwd, env] = [east.cwd, { ...process.env, KANJO_PASSPHRASE: PASSPHRASE, KANJO_NODE: east.api }];
+  const kanjo = (line: string) => promisify(execFile)(BINARY, ["--home", "home", ...line.split(" ")], { cwd, env });
+  await kanjo("token create USD --name Dollar --decimals 2 --issuer operator --charter regulated");
+  await kanjo("token issue USD operator 100");
+  await kanjo(`ledgers add west --peer ${west.api} --genesis west/genesis.json --token USD`);
+  expect((await kanjo("pay operator operator 12.50 --token USD --to-ledger west")).stdout).toContain("not credited");
+
+  await page.goto(consoleAt(east.api, "/ledgers"));
+  await signIn(page, readFileSync(join(cwd, "east/auth/operator.key"), "utf8").trim());
+  const channel = page.getByRole("row", { name: "west" });
+  await expect(channel).toContainText(/Open.*12\.50 USD/);
+  await inspect(page, "console-ledgers");
+  await launch("--node", east.api, "ledgers", "relay");
+  await expect(channel).not.toContainText("12.50", { timeout: 60_000 });
+  await switchToJapanese(page);
+  await inspect(page, "console-ledgers-ja");
 });

@@ -194,14 +194,19 @@ impl<'a> Addition<'a> {
                     &sign,
                 )?;
                 let next = format!(
-                    "submit it with --node {}, and repeat this command",
+                    "submit it with --node {}, and repeat this command with another --draft FILE",
                     session.client.url()
                 );
                 Err(in_ledger(CliError::new("signatures_needed", sent.summary()).hint(next)))
             }
+            (Err(error), None) if error.code == "no_key" => Err(in_ledger(
+                error.hint("repeat this command with --draft FILE, and have the others sign that"),
+            )),
             (signers, _) => {
                 let sent =
                     signers.and_then(|it| send_cosigned(ctx, session, &it, operations, &local));
+                // Whatever fails later, the command is safe to repeat.
+                ctx.progress.end(None);
                 sent.map(drop).map_err(in_ledger)
             }
         }
@@ -335,6 +340,9 @@ pub(super) fn add(ctx: &Context, args: &AddArgs) -> CliResult {
     let (shares, managers) = (addition.shares()?, addition.managers(&genesis)?);
     let Addition { home, new, connection, .. } = &addition;
     name_connection(ctx, &args.name, connection.clone())?;
+    // The name is only a convenience, and may be that of another system's home.
+    let (url, files) = (ctx.node_url().to_owned(), ctx.credential_files().absolute()?);
+    name_connection(ctx, HOME, Connection { chain: Some(home.status.chain), url, files }).ok();
     ctx.home.update_book(new.status.chain, |book| book.add_genesis(&genesis))?;
     addition.register_relayer(home).and_then(|()| addition.register_relayer(new))?;
     let names = addition.link(&shares, &genesis)?;

@@ -28,7 +28,9 @@ pub struct CheckArgs {
 }
 
 fn print(report: &SupplyReport) {
-    for TokenSupply { symbol, decimals, supply, balances, in_transit } in &report.tokens {
+    for TokenSupply { symbol, decimals, supply, balances, in_transit } in
+        report.tokens.iter().filter(|_| report.ok)
+    {
         let money = |amount: &SignedAmount| group_digits(&amount.to_decimal(*decimals));
         let mut table = Table::new(&[("", Align::Left), ("", Align::Right)]);
         for ((name, height), balance) in report.ledgers.iter().zip(balances) {

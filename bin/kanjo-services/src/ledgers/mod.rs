@@ -13,13 +13,12 @@ use kanjo_cli_kit::connect::Connection;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
 use kanjo_cli_kit::governors::GovernArgs;
-use kanjo_cli_kit::parse::parse_amount;
 use kanjo_cli_kit::roles::holders;
 use kanjo_cli_kit::submit::print_sent;
 use kanjo_cli_kit::trust::TrustArgs;
 use kanjo_client::Client;
 use kanjo_types::money::Role;
-use kanjo_types::{ChainId, Operation};
+use kanjo_types::{Amount, ChainId, Operation};
 use serde_json::json;
 
 /// The local name of the user that relays, on each ledger, and of its key.
@@ -54,8 +53,8 @@ pub enum LedgersCommand {
 pub struct LimitArgs {
     /// The other ledger.
     ledger: String,
-    /// The largest payment, and the most by which payments from that ledger may exceed those to it
-    /// in one day (UTC).
+    /// The largest payment in either direction, and the most by which payments from that ledger may
+    /// exceed those to it in one day (UTC). 0 stops both directions.
     amount: String,
     /// Token symbol or number.
     #[arg(long, value_name = "SYMBOL")]
@@ -85,7 +84,8 @@ fn refuse_trusted_header(trust: &TrustArgs) -> CliResult {
 fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
-    let daily_limit = parse_amount(&args.amount, token.decimals)?;
+    let daily_limit = Amount::parse_decimal(&args.amount, token.decimals)
+        .map_err(|error| CliError::new("bad_amount", error))?;
     let mut channels = session.client.channels(None)?.channels.into_iter();
     let channel =
         channels.find(|it| it.token == token.id && it.ledger == args.ledger).ok_or_else(|| {
@@ -122,6 +122,20 @@ impl Peer {
         peers.sort_unstable();
         peers.dedup();
         peers
+    }
+
+    /// Returns the further ledgers that have a name here and answer, for when the home does not.
+    fn named(ctx: &Context) -> CliResult<Vec<Self>> {
+        let joined = |(name, connection): (String, Connection)| {
+            let (chain, client) = (connection.chain?, connection.client().ok()?);
+            let channels = client.bound_to(chain).channels(None).ok()?.channels;
+            channels.iter().any(|it| it.home != chain).then_some(Self { name, chain })
+        };
+        let mut peers = Vec::from_iter(ctx.home.connections()?.into_iter().filter_map(joined));
+        peers.sort_by_key(|it| it.chain);
+        peers.dedup_by_key(|it| it.chain);
+        peers.sort_unstable();
+        Ok(peers)
     }
 
     fn connection(&self, ctx: &Context) -> CliResult<Connection> {

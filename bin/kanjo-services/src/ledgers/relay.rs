@@ -76,11 +76,15 @@ fn survey(ctx: &Context, standby: Duration, ends: &[End], pairs: &mut Pairs) {
 /// Runs `kanjo ledgers relay`.
 pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
     let home = ctx.client()?;
-    let ends = || -> CliResult<Vec<End>> {
-        let peers = Peer::all(&kanjo_relay::patiently(|| home.channels(None))?.channels);
-        Ok([None].into_iter().chain(peers.into_iter().map(Some)).collect())
+    let ends = |peers: Vec<Peer>| Vec::from_iter(peers.into_iter().map(Some).chain([None]));
+    let peers = || home.channels(None).map(|list| Peer::all(&list.channels));
+    // While the home is down, the others go on.
+    let first = match (peers(), Peer::named(ctx)?) {
+        (Err(error), named) if error.is_temporary() && !named.is_empty() => named,
+        _ => kanjo_relay::patiently(peers)?,
     };
-    let (standby, mut known, mut pairs) = (args.standby.unwrap_or_default(), ends()?, Pairs::new());
+    let (standby, mut known, mut pairs) =
+        (args.standby.unwrap_or_default(), ends(first), Pairs::new());
     init_logging(ctx);
     let shutdown = ShutdownSignal::listen(args.stop_with_stdin)?;
     survey(ctx, standby, &known, &mut pairs);
@@ -97,8 +101,7 @@ pub(super) fn relay(ctx: &Context, args: &RelayArgs) -> CliResult {
         drop(stop);
     });
     while stopped.recv_timeout(SURVEY_INTERVAL) == Err(RecvTimeoutError::Timeout) {
-        // While the home is down, the others go on.
-        known = ends().unwrap_or(known);
+        known = peers().map_or(known, ends);
         survey(ctx, standby, &known, &mut pairs);
     }
     Ok(())

@@ -81,20 +81,31 @@ fn print(ledgers: &[Ledger]) {
 /// Runs `kanjo ledgers status`.
 pub(super) fn status(ctx: &Context) -> CliResult {
     let client = ctx.client()?;
-    let own = Ledger::read("home", &client)?;
-    let (peers, chain) = (Peer::all(&own.channels), client.status()?.chain);
-    if own.channels.iter().any(|it| it.home != chain) {
-        return Err(CliError::new("not_home_ledger", "--node is not the home of its tokens")
-            .hint("pass the home as --node"));
-    }
-    let (mut ledgers, mut problems) = (vec![own], Vec::new());
+    let (mut ledgers, mut problems, peers) = match Ledger::read("home", &client) {
+        Ok(own) if own.channels.iter().any(|it| it.home == it.peer) => {
+            return Err(CliError::new("not_home_ledger", "--node is not the home of its tokens")
+                .hint("pass the home as --node"));
+        }
+        Ok(own) => {
+            let peers = Peer::all(&own.channels);
+            (vec![own], Vec::new(), peers)
+        }
+        Err(error) => match Peer::named(ctx)? {
+            named if named.is_empty() => return Err(error),
+            named => (Vec::new(), vec![format!("home: {}", error.message)], named),
+        },
+    };
     for peer in peers {
         match peer.client(ctx).and_then(|client| Ledger::read(&peer.name, &client)) {
             Ok(ledger) => ledgers.push(ledger),
             Err(error) => problems.push(format!("{}: {}", peer.name, error.message)),
         }
     }
+    let most = ledgers.iter().map(|it| it.channels.len()).max().unwrap_or(0);
     for Ledger { name, channels, .. } in &ledgers {
+        if channels.len() < most {
+            problems.push(format!("{name} lacks a channel; repeat 'kanjo ledgers add'"));
+        }
         let problem = |it: &ChannelView| {
             Some(format!("{} from {name} to {}: {}", it.symbol, it.ledger, it.trouble(now_ms())?))
         };

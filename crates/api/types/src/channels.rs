@@ -70,7 +70,8 @@ impl ChannelView {
     ) -> Self {
         let (name, status) = (&client.name, client.status(now_ms));
         let halt = channel.halt.map(|halt: Halt| halt.explain("this ledger", name));
-        let inactive = || format!("the client of {name} is {}", status.name());
+        let inactive =
+            || format!("the client of {name} is {}; see: kanjo zone revive", status.name());
         let (messages_in_transit, in_transit) = channel.unacknowledged();
         Self {
             ledger: name.clone(),

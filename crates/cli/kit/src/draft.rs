@@ -79,7 +79,7 @@ fn write(path: &Path, draft: &Cosigning, options: &mut OpenOptions) -> CliResult
     let mut file = options.write(true).open(path).map_err(|error| {
         let exists = error.kind() == std::io::ErrorKind::AlreadyExists;
         let error = CliError::file(path, error);
-        if exists { error.hint("choose another file: --out FILE") } else { error }
+        if exists { error.hint("choose another file") } else { error }
     })?;
     file.write_all(&json).map_err(|error| CliError::file(path, error))
 }

@@ -143,6 +143,10 @@ pub(super) struct Action {
     approved_by: Vec<UserId>,
     /// The last time at which it can be approved, in milliseconds since 1970-01-01 UTC.
     expires_ms: u64,
+    /// The ledger on which officers approve it, if the manager serves several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("west"))]
+    ledger: Option<String>,
 }
 
 fn as_action(row: Record) -> Option<Box<ActionRecord>> {
@@ -198,6 +202,7 @@ impl Manager {
             reference: record.reason.reference,
             approved_by: record.approved_by,
             expires_ms: record.expires_ms,
+            ledger: self.ledger_name(),
         }))
     }
 

@@ -8,7 +8,9 @@ use axum::http::StatusCode;
 use kanjo_api::journal::{JournalEntry, PaymentLabel};
 use kanjo_api::payments::{KindFacts, MovementView, PaymentStatus, PaymentStepKind, Returns};
 use kanjo_types::journal::PostingKind;
-use kanjo_types::{ClientId, PaymentId, ResultCode};
+use kanjo_types::money::AdminAction;
+use kanjo_types::record::RowKey;
+use kanjo_types::{ActionId, ClaimId, ClientId, PaymentId, Record, ResultCode, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -131,8 +133,32 @@ impl Manager {
                 (view.reference, view.label) =
                     (request.reference, over(view.label.take(), request.label));
             }
+        } else if matches!(view.posting_kind, PostingKind::Reversal | PostingKind::Claim) {
+            let ledger = view.payer_ledger.map_or(Some(&*self.ledger), |it| self.ledger_behind(it));
+            let original = ledger.map_or(Ok(None), |it| self.on(it.index).reversed_by(&item))?;
+            view.label = over(view.label.take(), original.and_then(|it| it.label));
         }
         Ok(())
+    }
+
+    /// Returns the payment that an action or a claim of this ledger takes back, if that is one.
+    fn reversed_by(&self, item: &str) -> Result<Option<MovementView>> {
+        let action = item.parse().map(|it: ActionId| (Table::Actions, it.0));
+        let row = action.or_else(|_| item.parse().map(|it: ClaimId| (Table::Claims, it.0)));
+        let Ok((table, id)) = row else { return Ok(None) };
+        let payment = match problem::optional(self.node()?.record(table, RowKey::item(id)))?
+            .map(|it| it.record)
+        {
+            Some(Record::Action(it))
+                if let AdminAction::Reverse { payments, .. } = &it.action
+                    && let [only] = payments.as_slice() =>
+            {
+                Some(only.payment)
+            }
+            Some(Record::Claim(claim)) => claim.payment,
+            _ => None,
+        };
+        payment.map_or(Ok(None), |id| self.movement(id))
     }
 
     /// Returns the movement that has this id on this ledger, as the manager shows it.
@@ -152,6 +178,19 @@ impl Manager {
             debits.extend(found.into_iter().flatten().map(|it| (it.id, it)));
         }
         for entry in entries {
+            let id = PaymentId { transaction: entry.transaction_id, posting: entry.posting };
+            if matches!(
+                entry.kind,
+                PostingKind::Reversal | PostingKind::Claim | PostingKind::Return
+            ) && self.has_several_ledgers()
+                && entry.label.is_none()
+            {
+                let returned = entry.item.as_ref().and_then(|it| it.parse().ok());
+                match self.movement(returned.unwrap_or(id)) {
+                    Ok(found) => entry.label = found.and_then(|it| it.label),
+                    Err(_) => entry.label_unavailable = true,
+                }
+            }
             if let Some(origin) = entry.origin {
                 let debit = debits.remove(&origin);
                 entry.label_unavailable |= debit.is_none();
@@ -160,7 +199,6 @@ impl Manager {
                 entry.payment_id = entry.payment_id.and(Some(origin));
                 entry.label = over(label, entry.label.take());
             } else if entry.kind == PostingKind::Refund && self.has_several_ledgers() {
-                let id = PaymentId { transaction: entry.transaction_id, posting: entry.posting };
                 match self.movement(id).ok().flatten() {
                     Some(refund) => (entry.item, entry.label) = (refund.item, refund.label),
                     None => entry.label_unavailable = true,

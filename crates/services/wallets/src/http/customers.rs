@@ -85,6 +85,10 @@ pub(super) struct CustomerDetails {
     closed: bool,
     /// The symbols of the deposit tokens in which the customer is paid, also by other banks.
     banks: Vec<String>,
+    /// Its ledger, if the manager serves several.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("west"))]
+    ledger: Option<String>,
 }
 
 /// The bank to name for a wallet.
@@ -188,7 +192,12 @@ impl Manager {
     pub(super) fn customer_details(&self, account: WalletOwner) -> Result<CustomerDetails> {
         let WalletOwner { owner, closed, banks, .. } = account;
         let customer = self.customer_view(owner.id, owner.label);
-        Ok(CustomerDetails { customer, closed, banks: self.symbols(&banks)? })
+        Ok(CustomerDetails {
+            customer,
+            closed,
+            banks: self.symbols(&banks)?,
+            ledger: self.ledger_name(),
+        })
     }
 
     /// Returns a wallet with its first page of balances.

@@ -132,6 +132,10 @@ pub(super) struct RestoreNotice {
     kind: &'static str,
     /// The time of the restore.
     time_ms: u64,
+    /// The ledger that was restored, unless it is the home or the only one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(examples("west"))]
+    ledger: Option<String>,
     /// The last block that was kept.
     height: u64,
     /// Whatever came after this id is lost, and its new events follow it.
@@ -410,6 +414,7 @@ impl Translator for EventTranslator {
                 id: on_ledger(id),
                 kind: RESTORED,
                 time_ms,
+                ledger: ledger.name().map(str::to_owned),
                 height: id.height,
                 resume_after,
             };

@@ -261,7 +261,10 @@ impl Manager {
         let convert = |it: &Self, mut views: Vec<MovementView>| {
             let is_served = |client| it.ledger_behind(client).is_some();
             views.retain(|view| {
-                !(has_debits && origin_of(view).and(view.payer_ledger).is_some_and(is_served))
+                // A payment that has come back says so itself.
+                view.posting_kind != PostingKind::Return
+                    && !(has_debits
+                        && origin_of(view).and(view.payer_ledger).is_some_and(is_served))
             });
             it.prefetch(views.iter().flat_map(wallets_of))?;
             it.complete_list(&mut views)?;

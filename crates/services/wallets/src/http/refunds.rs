@@ -18,6 +18,7 @@ use kanjo_types::journal::PostingKind;
 use kanjo_types::stored::Location;
 use kanjo_types::transaction::Refund;
 use kanjo_types::{Amount, Operation, PaymentId, ResultCode, codec, protocol};
+use std::collections::BTreeSet;
 
 labelled_request! {
     /// A refund to make.
@@ -172,6 +173,14 @@ pub(super) async fn refund_split(
         parts.retain(|part| {
             !debits.iter().any(|it| it.id == part.id && it.status == PaymentStatus::Returned)
         });
+        let payees = BTreeSet::from_iter(
+            parts.iter().filter(|it| it.posting_kind == part.kind).map(|it| it.to),
+        );
+        if payees.len() > 1 && parts.iter().any(|it| it.payee_ledger.is_some()) {
+            let detail = "A payee of this split is on another ledger, so its parts cannot be \
+                refunded all or nothing. Refund each with POST /v1/refunds.";
+            return Err(problem::invalid(ResultCode::OtherLedger.code(), detail, "id"));
+        }
         // Before protocol 2, an external id names only one operation.
         let cluster = manager.node()?.cluster().map_err(problem::of_query)?;
         let (mut label, mut plans) = (request.label(), Vec::new());

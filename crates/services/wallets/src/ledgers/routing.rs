@@ -51,6 +51,11 @@ impl Manager {
         self.ledgers.len() > 1
     }
 
+    /// Returns this ledger's name for operators, if it is one of several.
+    pub(crate) fn ledger_name(&self) -> Option<String> {
+        self.has_several_ledgers().then(|| self.ledger.name().unwrap_or("home").to_owned())
+    }
+
     /// Returns the index of every ledger, beginning with this one's.
     pub(crate) fn indexes(&self) -> impl Iterator<Item = usize> + use<> {
         let (own, count) = (self.ledger.index, self.ledgers.len());

@@ -250,6 +250,9 @@ fn a_payment_that_the_payee_s_ledger_refuses_is_declined_and_never_looks_paid() 
     assert_includes(&found, &json!({ "status": "returned", "failure": "wallet_unavailable" }));
     app.post("refunds", "", json!({ "payment": found["id"] })).is(422, "not_refundable");
     assert_eq!(world.balance("alice"), "100.00");
+    assert!(
+        world.all("payments?customer=alice", "payments").iter().all(|it| it["kind"] != "return")
+    );
     let events =
         Vec::from_iter(world.events().into_iter().filter(|it| it["external_id"] == "order-1"));
     assert_eq!(each(&json!(events), "type"), json!(["payment.declined"]));
@@ -330,6 +333,16 @@ fn holds_schedules_requests_and_chargebacks_find_their_ledger() {
         || app.get(&format!("payments/{}", paid["id"].as_str().unwrap())).ok()["status"].take();
     wait("the reversal has arrived", || status() == "reversed");
     assert_eq!(world.balance("alice"), "110.95");
+    let reversal = world.events().into_iter().filter(|it| it["payment"]["kind"] == "reversal");
+    assert_eq!(each(&json!(Vec::from_iter(reversal)), "external_id"), json!(["invoice-1"]));
+    for customer in ["alice", wendy] {
+        let entries =
+            app.get(&format!("customers/{customer}/statement?token=USD")).ok()["entries"].take();
+        let last = entries.as_array().unwrap().last().unwrap();
+        assert!(last["kind"] == "reversal" && last.to_string().contains("invoice-1"), "{last}");
+    }
+    let ledger_of = |customer| app.get(&format!("customers/{customer}")).ok()["ledger"].take();
+    assert_eq!([ledger_of("alice"), ledger_of(wendy)], ["home", "west"]);
     world.assert_adds_up();
 }
 

@@ -115,6 +115,23 @@ fn a_payment_needs_a_channel_and_must_fit_its_limit() {
 }
 
 #[test]
+fn a_limit_of_zero_admits_nothing_whatever_has_left_that_day() {
+    let mut ledgers = Ledgers::new();
+    ledgers.pay(BOB, CAT, 500);
+    ledgers.settle();
+    let (token, [own, peer]) =
+        (ledgers.tokens[1], ledgers.chains.get_disjoint_mut([1, 2]).unwrap());
+    own.open_channel(peer, token, 0);
+    let before = ledgers.balance(BOB);
+    ledgers.pay(CAT, BOB, 1);
+    ledgers.settle();
+    assert_eq!(
+        (&*ledgers.last_return(2).unwrap(), ledgers.balance(BOB)),
+        ("channel_limit", before)
+    );
+}
+
+#[test]
 fn a_wallet_of_this_ledger_is_paid_here_wherever_it_is_located() {
     let mut ledgers = Ledgers::new();
     let mut payment = ledgers.payment(ANN, (0, "bob"), 100);

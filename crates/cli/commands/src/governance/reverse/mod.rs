@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Options of `kanjo reverse`.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 #[command(
     after_help = "Example:\n  kanjo reverse 9f3c… --token GBP --reason COURT_ORDER --reference \"case 7\"\n  \
     kanjo reverse 9f3c… --token GBP --reason FRAUD --follow 81d0…\n  \
@@ -99,6 +99,22 @@ fn parse_value_date(text: &str) -> Result<ValueDate, <Date as std::str::FromStr>
 /// Number of the most recent claims that are searched for those of an action.
 const CLAIMS_SEARCHED_MAX: usize = 300;
 
+/// Replaces the id of each payment that has come from another ledger by that of its credit here.
+fn with_credits(session: &Session, args: &ReverseArgs) -> ReverseArgs {
+    let mut args = args.clone();
+    // Both need the scope `read-all`. Without it, the ids stand as they are.
+    if session.client.channels(None).is_ok_and(|it| !it.channels.is_empty()) {
+        for original in &mut args.originals {
+            let credits = original.payment.and_then(|id| session.client.credits(&[id]).ok());
+            if let Some(credit) = credits.into_iter().flatten().next() {
+                *original =
+                    Original { transaction: credit.id.transaction, payment: Some(credit.id) };
+            }
+        }
+    }
+    args
+}
+
 /// Runs `kanjo reverse`.
 pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     if args.originals.len() > 1 && args.amount.is_some() {
@@ -108,6 +124,7 @@ pub fn reverse(ctx: &Context, args: &ReverseArgs) -> CliResult {
     }
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
+    let args = &with_credits(&session, args);
     let named: BTreeSet<_> =
         args.originals.iter().chain(&args.follow).map(|it| it.transaction).collect();
     let unknown = || {

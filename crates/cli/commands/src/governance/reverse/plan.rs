@@ -62,6 +62,10 @@ impl<'e> Plan<'e> {
             payments.extend(named);
             trail.extend(followed);
         }
+        if args.reinstate && payments.iter().any(|it| it.posting.other_ledger().is_some()) {
+            let message = "a payment between two ledgers cannot be reinstated";
+            return Err(CliError::new("not_reversible", message).hint("have its payer pay again"));
+        }
         let plan = Self { payments, trail };
         match amount {
             Some(amount) => plan.with_amount(session, args, token, amount),
@@ -170,6 +174,20 @@ fn steps_of<'e>(
             let symbol = Labels::of(session).symbol(token);
             format!("that bank's reverser can reverse it, with --token {symbol}")
         });
+        let mut meant = postings.iter().filter(|(at, _)| is_meant(**at));
+        if let Some(ledger) = meant.find_map(|(_, it)| it.to.ledger().filter(|_| it.token == token))
+        {
+            let zones = session.client.zones()?;
+            let name = zones.iter().find(|it| it.id == ledger).map_or("NAME", |it| &it.name);
+            let hint =
+                format!("reverse it there, by the payment's id: kanjo --node {name} reverse");
+            if original.payment.is_some() || found.is_empty() {
+                return Err(
+                    CliError::new("not_reversible", "the payee is on another ledger").hint(hint)
+                );
+            }
+            note(&format!("a payment to another ledger stands; {hint}"));
+        }
         match (found.is_empty(), other_bank, original.payment) {
             (false, None, _) => {}
             (false, Some(hint), _) => note(&format!("a payment to another bank stands; {hint}")),

@@ -3,7 +3,8 @@
 //! # Invariants
 //! - A credit is paid or returned, except that a reversal waits until it fits the daily limit.
 //! - In one UTC day, a channel brings in at most its limit more than it takes out, or twice that
-//!   with reversals. That bounds what a dishonest ledger can make up.
+//!   with reversals. That bounds what a dishonest ledger can make up. No single credit is larger,
+//!   so a limit of zero admits nothing.
 //! - A return gives back what this ledger's own packet says, once, and no rule can stop it.
 
 use crate::ops::crossing::receive::{INVALID, Stop, packet_with};
@@ -29,7 +30,7 @@ pub(super) fn receive_credit(
     channel.turn_to(tx.day());
     let today = channel.received_today.0.saturating_add(credit.amount.0);
     let limit = channel.daily_limit.0 * if credit.is_reversal() { 2 } else { 1 };
-    let is_within_limit = today.saturating_sub(channel.sent_today.0) <= limit;
+    let is_within_limit = today.saturating_sub(channel.sent_today.0).max(credit.amount.0) <= limit;
     let paid = match is_within_limit {
         true => tx.atomically(|tx| pay(tx, channel, credit)),
         false => Err(ResultCode::ChannelLimit),
