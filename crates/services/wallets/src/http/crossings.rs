@@ -149,7 +149,7 @@ impl Manager {
         let payment = match problem::optional(self.node()?.record(table, RowKey::item(id)))?
             .map(|it| it.record)
         {
-            Some(Record::Action(it))
+            Some(Record::Action(ref it))
                 if let AdminAction::Reverse { payments, .. } = &it.action
                     && let [only] = payments.as_slice() =>
             {
