@@ -185,7 +185,8 @@ impl Manager {
             ) && self.has_several_ledgers()
                 && entry.label.is_none()
             {
-                let returned = entry.item.as_ref().and_then(|it| it.parse().ok());
+                let returned = entry.item.as_ref().filter(|_| entry.kind == PostingKind::Return);
+                let returned = returned.and_then(|it| it.parse().ok());
                 match self.movement(returned.unwrap_or(id)) {
                     Ok(found) => entry.label = found.and_then(|it| it.label),
                     Err(_) => entry.label_unavailable = true,
