@@ -128,11 +128,18 @@ impl Manager {
         self.settle_on(party.ledger, field).map(|()| party)
     }
 
-    /// Returns the party of a wallet that a ledger has named. One that no ledger has was paid in
-    /// vain, or is on a ledger that the manager does not serve.
+    /// Returns the party of a wallet that a ledger has named. Where there are channels, one that
+    /// no ledger has was paid in vain, or is on a ledger that the manager does not serve.
     pub(crate) fn party_of(&self, wallet: WalletId) -> Result<Party> {
-        let found = self.find(Address::Wallet(wallet))?;
-        Ok(found.unwrap_or_else(|| Party::other(&self.ledger, PartyKind::External, wallet)))
+        if let Some(party) = self.find(Address::Wallet(wallet))? {
+            return Ok(party);
+        }
+        let has_channels = self.has_several_ledgers()
+            || !self.node()?.channels(None).map_err(problem::of_query)?.channels.is_empty();
+        if !has_channels {
+            return Err(problem::ledger_unavailable(format!("the node lacks wallet {wallet}")));
+        }
+        Ok(Party::other(&self.ledger, PartyKind::External, wallet))
     }
 
     /// Returns the party at an address, or `None` if there is none.
