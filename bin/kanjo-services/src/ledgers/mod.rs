@@ -9,6 +9,7 @@ mod status;
 
 use clap::{Args, Subcommand};
 use kanjo_api::channels::ChannelView;
+use kanjo_cli_kit::args::parse_amount_or_zero;
 use kanjo_cli_kit::connect::Connection;
 use kanjo_cli_kit::context::Context;
 use kanjo_cli_kit::error::{CliError, CliResult};
@@ -18,7 +19,7 @@ use kanjo_cli_kit::submit::print_sent;
 use kanjo_cli_kit::trust::TrustArgs;
 use kanjo_client::Client;
 use kanjo_types::money::Role;
-use kanjo_types::{Amount, ChainId, Operation};
+use kanjo_types::{ChainId, Operation};
 use serde_json::json;
 
 /// The local name of the user that relays, on each ledger, and of its key.
@@ -84,8 +85,7 @@ fn refuse_trusted_header(trust: &TrustArgs) -> CliResult {
 fn limit(ctx: &Context, args: &LimitArgs) -> CliResult {
     let session = ctx.session()?;
     let token = session.token(&args.token)?;
-    let daily_limit = Amount::parse_decimal(&args.amount, token.decimals)
-        .map_err(|error| CliError::new("bad_amount", error))?;
+    let daily_limit = parse_amount_or_zero(&args.amount, token.decimals)?;
     let mut channels = session.client.channels(None)?.channels.into_iter();
     let channel =
         channels.find(|it| it.token == token.id && it.ledger == args.ledger).ok_or_else(|| {

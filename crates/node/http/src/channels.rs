@@ -4,7 +4,7 @@ use super::access::Caller;
 use super::extract::Query;
 use super::lookup::{parse, parse_list, wait_indexed};
 use super::payment::{movement_views, read};
-use super::relay::poll;
+use super::relay::{PollQuery, poll};
 use super::transaction::locations;
 use super::{Api, ApiResult};
 use axum::Json;
@@ -35,18 +35,13 @@ fn view(ledger: &Ledger, channel: &ChannelRecord, now_ms: u64) -> Option<Channel
     Some(ChannelView::new(channel, client, &token.record, now_ms))
 }
 
-#[derive(Debug, Deserialize)]
-pub(super) struct AfterQuery {
-    after: Option<u64>,
-}
-
 /// Lists the channels through which this ledger shares tokens with others.
 #[utoipa::path(get, path = "/v1/channels", tag = "zones", operation_id = "list_channels",
     params(("after" = Option<u64>, Query, description = "Waits up to a second for a change above this height.")),
     responses((status = 200, body = ChannelList, description = "The channels.")))]
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
-    Query(AfterQuery { after }): Query<AfterQuery>,
+    Query(PollQuery { after }): Query<PollQuery>,
 ) -> ApiResult<ChannelList> {
     let read = |_| {
         let (now_ms, ledger) = (api.reader.time_ms(), api.reader.ledger.read());

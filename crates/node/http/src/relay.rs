@@ -81,8 +81,8 @@ fn read_backlog(api: &Api, id: ClientId, tip: u64) -> Option<Backlog> {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct BacklogQuery {
-    after: Option<u64>,
+pub(super) struct PollQuery {
+    pub after: Option<u64>,
 }
 
 /// Returns a zone's client, its packets in flight and its bindings whose sync is due, as a Borsh
@@ -97,7 +97,7 @@ pub(super) async fn backlog(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Path(client): Path<String>,
-    Query(query): Query<BacklogQuery>,
+    Query(query): Query<PollQuery>,
 ) -> Result<Response, ApiError> {
     let id = client_of(&api, &caller, &client)?;
     let read = |tip| read_backlog(&api, id, tip).map(|it| (it.height, it));
@@ -136,7 +136,7 @@ pub(super) async fn channels(
     State(api): State<Arc<Api>>,
     caller: Caller,
     Path(client): Path<String>,
-    Query(query): Query<BacklogQuery>,
+    Query(query): Query<PollQuery>,
 ) -> Result<Response, ApiError> {
     let id = client_of(&api, &caller, &client)?;
     let read = |_| {

@@ -827,7 +827,6 @@ impl Auditor {
     }
 }
 
-/// Returns whether the ledger itself is the author.
 /// Checks that `entries` start with the system transactions that were `due` there.
 fn check_system_transactions(due: &[Entry], entries: &[Entry]) -> Result<(), Finding> {
     let mut found = entries.iter();
@@ -846,6 +845,7 @@ fn check_system_transactions(due: &[Entry], entries: &[Entry]) -> Result<(), Fin
     Ok(())
 }
 
+/// Returns whether the ledger itself is the author.
 fn is_system(entry: &Entry) -> bool {
     entry.raw.get(AUTHOR_RANGE) == Some(&LEDGER.0)
 }
